@@ -6,9 +6,9 @@ import { SUBCOMMANDS } from '../test/bench/subcommands.js';
 import { jobShare, readFlags, someOf, valued } from '../test/command-line.js';
 import { commitNumber } from '../test/commit.js';
 import { type Outcome, outcomeOfTests } from './outcome.js';
-import { ENGINE, fixedFiles, gateFiles, ROTATING_SHARES, shareOf, testFiles } from './selection.js';
+import { ENGINE, fixedFiles, gateFiles, ON_NODE_20, ROTATING_SHARES, shareOf, testFiles } from './selection.js';
 
-const GATE_PARTS = ['static', 'fast', 'sim', 'node24'] as const;
+const GATE_PARTS = ['static', 'fast', 'sim', 'processes', 'node20'] as const;
 /** `slow` is the most likely to fail of the parts beyond the gate, so it runs before the others. */
 const ALL_PARTS = [...GATE_PARTS, 'slow', 'model', 'mutants', 'broken-builds', 'bench'] as const;
 type Part = (typeof ALL_PARTS)[number];
@@ -21,7 +21,7 @@ const flags = readFlags(
     script: '.ci/run',
     about: `Runs the gate (${GATE_PARTS.join(', ')}), or every check.`,
     examples: {
-      '--parts node24 --shard 3/12': "run the gate's tests with another share of the rotating files",
+      '--parts processes --shard 3/12': "run the gate's tests with another share of the rotating files",
       '--full --parts slow --shard 1/4': 'run a quarter of the slow tier',
     },
   },
@@ -77,17 +77,21 @@ function stepsOf(part: Part): Step[] {
       ];
     case 'sim':
       return [{ name: part, command: ['npm', 'run', 'sim', '--', '--seeds', full ? '48' : '4'] }];
-    case 'node24': {
+    case 'processes': {
       const share = shard ?? { index: (commitNumber() % ROTATING_SHARES) + 1, count: ROTATING_SHARES };
       return [
         {
           name: full ? part : `${part} --shard ${share.index}/${share.count}`,
-          command: [`${TOOLS}/node24/bin/node`, 'node_modules/vitest/vitest.mjs', 'run'],
+          command: ['npx', 'vitest', 'run'],
           testFiles: full ? fixedFiles(testFiles()) : gateFiles(testFiles(), share),
-          // Tests also start `node` and `npm` by name.
-          env: { PATH: `${TOOLS}/node24/bin:${ENV.PATH}` },
         },
       ];
+    }
+    case 'node20': {
+      // Tests also start `node` and `npm` by name.
+      const env = { PATH: `${TOOLS}/node20/bin:${ENV.PATH}` };
+      const sockets: Step = { name: part, command: ['npx', 'vitest', 'run'], testFiles: ON_NODE_20, env };
+      return full ? [sockets, { name: 'node20 fast', command: ['npm', 'test', '--'], testFiles: [], env }] : [sockets];
     }
     case 'slow':
       return [
@@ -155,7 +159,7 @@ function runAll(steps: readonly Step[]): number {
 }
 
 const needsTools = parts.some((part) => !['fast', 'sim', 'mutants'].includes(part));
-const needsLevelDb = parts.some((part) => ['node24', 'slow', 'mutants', 'broken-builds'].includes(part));
+const needsLevelDb = parts.some((part) => ['processes', 'node20', 'slow', 'mutants', 'broken-builds'].includes(part));
 const steps = [...(needsTools ? [INSTALL] : []), ...(needsLevelDb ? [BUILD_LEVELDB] : []), ...parts.flatMap(stepsOf)];
 
 if (flags.list) {

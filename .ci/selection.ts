@@ -1,4 +1,4 @@
-/** Selects the test files that the gate runs on Node.js 24, the version in the container image. */
+/** Selects the test files that the gate runs besides `npm test`. */
 import { pathsBelow } from '../test/support/repository.js';
 
 /** The main path of each feature on real processes. Each entry is the start of a path. */
@@ -46,6 +46,9 @@ const SOCKETS = [
   'test/node-internals.',
   'test/raft/transport/',
 ];
+
+/** What runs on the oldest supported Node.js too. The type checker rules out its missing functions. */
+export const ON_NODE_20 = ['test/e2e/smoke.', ...SOCKETS];
 
 /** Tests of the storage engine, which run on both builds of LevelDB. */
 export const ENGINE = ['test/contract/state-engine.', 'test/kv/storage/engine/'];

@@ -1,6 +1,6 @@
 /**
  * Becomes `dist/leveldb/compile.js`, which compiles the sources next to it unless their binary is up to date and loads.
- * It needs only Node.js and a C++17 compiler, and exits with 1 if it cannot provide the binary.
+ * It needs only Node.js and a C++23 compiler, and exits with 1 if it cannot provide the binary.
  *
  * It prints to stderr, because it also runs within `npm pack`, whose stdout scripts read.
  */

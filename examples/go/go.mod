@@ -1,3 +1,3 @@
 module quorate/example
 
-go 1.27
+go 1.27.0

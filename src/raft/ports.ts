@@ -203,9 +203,7 @@ export interface PeerAddress {
 }
 
 export type PeerEvent =
-  | { readonly kind: 'up'; readonly incarnation: string }
-  | { readonly kind: 'lost' | 'gone' }
-  | PeerRejection;
+  { readonly kind: 'up'; readonly incarnation: string } | { readonly kind: 'lost' | 'gone' } | PeerRejection;
 
 /** A handshake that either side has rejected. */
 export interface PeerRejection {

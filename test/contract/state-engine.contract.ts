@@ -343,7 +343,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         { pages: 'of snapshot size', size: { maxBytes: 256 * 1024, limit: 4096 } },
       ])('are never left out of pages $pages', async ({ size }) => {
         const readAll = async (reader: Pick<EngineSnapshot, 'range'>, seen: string[]): Promise<void> => {
-          for (let gte = range.gte; ; ) {
+          for (let gte = range.gte; ;) {
             const page = await reader.range({ ...range, ...size, gte });
             if (page.length === 0) return;
             seen.push(...keysOf(page));
@@ -361,7 +361,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
 
       it.each([1, 100])('are never left out of reverse pages of %i rows', async (limit) => {
         const readAll = async (reader: Pick<EngineSnapshot, 'range'>, seen: string[]): Promise<void> => {
-          for (let lt = range.lt; ; ) {
+          for (let lt = range.lt; ;) {
             const page = await reader.range({ ...range, limit, lt, reverse: true });
             if (page.length === 0) return;
             seen.push(...keysOf(page));

@@ -56,7 +56,7 @@ async function expectRightValues(): Promise<void> {
 
 async function expectRightList(): Promise<void> {
   const listed: string[] = [];
-  for (let next: string | null = ''; next !== null; ) {
+  for (let next: string | null = ''; next !== null;) {
     const response = await rawRequest(
       victim.http,
       `/v1/kv?prefix=k/&limit=500&timeout=30s${next && `&cursor=${next}`}`,

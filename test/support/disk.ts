@@ -524,7 +524,7 @@ export class SimDisk implements LogFiles {
   ): Buffer {
     let result = image;
     const torn = this.#chance(0.3) ? this.#below(bytes.length) : -1;
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const end = Math.min(bytes.length, at + this.#sectorBytes - ((offset + at) % this.#sectorBytes));
       const cut = torn >= at && torn < end ? torn : end;
       const sector = Math.floor((offset + at) / this.#sectorBytes);

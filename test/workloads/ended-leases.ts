@@ -18,7 +18,7 @@ const TTL = { revoked: '1h', expired: '3s' };
 /** Resolves once the lease has ended, which is long before its keys are deleted. */
 async function revoke(client: PlainClient, lease: string): Promise<void> {
   const line = `DELETE /v1/leases/${lease}?timeout=1s`;
-  for (let text = ''; !/has ended|"deleted"/.test(text); ) ({ text } = await client.send({ line }));
+  for (let text = ''; !/has ended|"deleted"/.test(text);) ({ text } = await client.send({ line }));
 }
 
 /** Returns the status of a request that waits at the end of the queue. */

@@ -153,7 +153,7 @@ export class ChaosRun {
   async #supervise(fromMs: number): Promise<void> {
     const [journal, { timeMs }] = [this.#journal, this.#options];
     const endMs = timeMs === null ? Math.max(MAX_COMPLETE_RUN_MS, fromMs + MIN_FAULTS_MS) : fromMs + timeMs;
-    for (let printedMs = fromMs; !journal.ended.aborted && journal.now() < endMs; ) {
+    for (let printedMs = fromMs; !journal.ended.aborted && journal.now() < endMs;) {
       await sleep(Math.min(POLL_MS, endMs - journal.now()), journal.ended);
       this.#workloads.pace.adjust(this.#probe.latencyMs);
       this.#workloads.checkRecent();

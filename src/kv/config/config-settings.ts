@@ -116,8 +116,7 @@ export function unknownVariable(env: Readonly<Record<string, string | undefined>
 }
 
 export type ParsedText =
-  | { readonly ok: true; readonly value: unknown }
-  | { readonly ok: false; readonly error: string };
+  { readonly ok: true; readonly value: unknown } | { readonly ok: false; readonly error: string };
 
 const splitList = (text: string): string[] =>
   text

@@ -108,7 +108,7 @@ export class DiskReserve {
       // After a release there must be room for more than the reserve, or it would be needed again at once. The bytes
       // are random because a file system may compress zeros.
       const end = this.isSpent ? bytes + MIN_BYTES : bytes;
-      for (let at = fromBytes; at < end && releases === this.#releases; ) {
+      for (let at = fromBytes; at < end && releases === this.#releases;) {
         const chunk = await promisify(randomBytes)(Math.min(MIB, end - at));
         at += (await file.write(chunk, 0, chunk.length, at)).bytesWritten;
       }

@@ -63,7 +63,7 @@ export class Supervisor<Node extends Supervised> {
   /** Resolves to false if `close` is called first. */
   async #reopen(): Promise<boolean> {
     await this.current.close();
-    for (let logged = ''; ; ) {
+    for (let logged = ''; ;) {
       await delay(this.#clock, RETRY_MS);
       if (this.#closing) return false;
       try {

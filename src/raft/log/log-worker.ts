@@ -85,7 +85,7 @@ function openLog(files: NodeLogFiles, data: LogWorkerData, control: SharedContro
 
 function serve(log: SegmentedLog, files: NodeLogFiles, control: SharedControl, ring: RingReader, post: Post): void {
   let checkedMs = performance.now();
-  for (let closing = false; !closing; ) {
+  for (let closing = false; !closing;) {
     if (performance.now() - checkedMs >= CHECK_INTERVAL_MS) {
       files.checkSegments();
       checkedMs = performance.now();
@@ -150,7 +150,7 @@ const isClosing = (frames: readonly Frame[]): boolean => frames.some((frame) => 
 function waitForSpace(log: SegmentedLog, control: SharedControl, ring: RingReader, post: Post): Frame[] | null {
   const extraFrames: Frame[] = [];
   control.full = true;
-  for (let result = 'full'; result === 'full'; ) {
+  for (let result = 'full'; result === 'full';) {
     // The log has copied the blocked batches. Their space in the ring is freed, so that the main thread can send a
     // compaction, but none is reported as durable.
     ring.release(0);

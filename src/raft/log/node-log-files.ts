@@ -107,7 +107,7 @@ class NodeLogFile implements LogFile {
   }
 
   #writeOne(buffer: Uint8Array, from: number, offset: number): void {
-    for (let at = from; at < buffer.length; ) {
+    for (let at = from; at < buffer.length;) {
       at += writeSync(this.#fd, buffer, at, buffer.length - at, offset + at - from);
     }
   }

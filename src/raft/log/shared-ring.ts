@@ -191,7 +191,7 @@ export class RingReader {
     const frames: Frame[] = [];
     const end = this.#control.written;
     const capacity = this.#ring.length;
-    for (let bytes = 0; this.#position !== end && bytes < bytesMax; ) {
+    for (let bytes = 0; this.#position !== end && bytes < bytesMax;) {
       const at = this.#position & (capacity - 1);
       const length = this.#ring.readUInt32LE(at);
       const kind = this.#ring.readUInt32LE(at + 4) as FrameKind;

@@ -71,7 +71,7 @@ export class BatchCopy {
   }
 
   async #copyRecords(): Promise<CopyOutcome> {
-    for (let last: Copied | null = null; ; ) {
+    for (let last: Copied | null = null; ;) {
       const { bytes: bytesBefore } = this.#progress;
       const copied = await this.#copyNextRecords();
       if (copied?.kind !== 'copied') return copied;
@@ -149,7 +149,7 @@ export class BatchCopy {
     const { scope, untilPlanEnds } = this.#context;
     const { cutoverThreshold, catchUpPassesMax } = scope.settings;
     let last = first;
-    for (let losses = 0; last.left > cutoverThreshold && losses < catchUpPassesMax; ) {
+    for (let losses = 0; last.left > cutoverThreshold && losses < catchUpPassesMax;) {
       const throttled = last.left >= MIN_THROTTLED_CHANGES.records || last.leftBytes >= MIN_THROTTLED_CHANGES.bytes;
       const copied = await this.copyChanges(last.changeCursor, untilPlanEnds, throttled);
       if (copied?.kind !== 'copied') return copied;

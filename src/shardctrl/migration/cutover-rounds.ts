@@ -85,7 +85,7 @@ export class CutoverRounds {
     // A Freeze that meets a transaction's lock uses up its round number, but does not count towards `freezesMax`. It
     // paused nobody, and the lock ends as soon as the transaction's home shard is available.
     let locked = 0;
-    for (let round = 1; round <= freezesMax; ) {
+    for (let round = 1; round <= freezesMax;) {
       const outcome = await this.#round(round + locked, cursor);
       if (!('cursor' in outcome)) return outcome;
       cursor = outcome.cursor;

@@ -61,8 +61,7 @@ export type MapDelta =
   | { readonly kind: 'retired'; readonly shard: GroupId };
 
 export type EpochRow =
-  | { readonly kind: 'full'; readonly map: ShardMap }
-  | { readonly kind: 'delta'; readonly delta: MapDelta };
+  { readonly kind: 'full'; readonly map: ShardMap } | { readonly kind: 'delta'; readonly delta: MapDelta };
 
 export type OwnerChange = Extract<MapDelta, { readonly kind: 'owner' }>;
 

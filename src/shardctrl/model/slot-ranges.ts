@@ -106,7 +106,7 @@ export const unionSlots = (a: SlotRanges, b: SlotRanges): SlotRanges => normaliz
 
 export function intersectSlots(a: SlotRanges, b: SlotRanges): SlotRanges {
   const common: SlotRange[] = [];
-  for (let i = 0, j = 0; i < a.length && j < b.length; ) {
+  for (let i = 0, j = 0; i < a.length && j < b.length;) {
     const first = Math.max(a[i]![0], b[j]![0]);
     const last = Math.min(a[i]![1], b[j]![1]);
     if (first <= last) common.push([first, last]);

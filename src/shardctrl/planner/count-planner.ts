@@ -87,7 +87,7 @@ export function planByCount(holdings: readonly Holding[], targets: readonly Targ
   for (const [from, to] of splitPairs(splits, surplus)) transfer(from, to);
   const sources = ids.filter((id) => surplus(id) > 0);
   const destinations = ids.filter((id) => surplus(id) < 0);
-  for (let g = 0, t = 0; g < sources.length && t < destinations.length; ) {
+  for (let g = 0, t = 0; g < sources.length && t < destinations.length;) {
     const from = sources[g]!;
     const to = destinations[t]!;
     transfer(from, to);
@@ -106,7 +106,7 @@ function pickSlots(from: SlotRanges, count: number, destination: SlotRanges): Sl
   const picked: SlotRange[] = [];
   const taken = new Uint8Array(SLOT_COUNT);
   for (const [first, last] of destination) taken.fill(1, first, last + 1);
-  for (let left = count; left > 0; ) {
+  for (let left = count; left > 0;) {
     const { at, piece } = nextPiece(rest, left, taken);
     rest.splice(at, 1, ...subtractSlots([rest[at]!], [piece]));
     taken.fill(1, piece[0], piece[1] + 1);

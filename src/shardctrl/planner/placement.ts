@@ -176,7 +176,7 @@ function spreadLeaders(hosts: readonly (readonly NodeId[])[], leaderCounts: Map<
     add(leaderCounts, first, 1);
     return first;
   });
-  for (let changed = true; changed; ) {
+  for (let changed = true; changed;) {
     changed = false;
     for (let i = 0; i < hosts.length; i++) {
       const better = leastLoaded(hosts[i]!);

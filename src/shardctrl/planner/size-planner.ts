@@ -169,7 +169,7 @@ class SizePlan {
   moveRuns(): void {
     const sources = this.#sources.filter(({ surplus }) => surplus > this.#averageSize);
     const destinations = this.#destinations.filter(({ surplus }) => -surplus > this.#averageSize);
-    for (let g = 0, t = 0; g < sources.length && t < destinations.length; ) {
+    for (let g = 0, t = 0; g < sources.length && t < destinations.length;) {
       const from = sources[g]!;
       const to = destinations[t]!;
       this.#moveRun(from, to, Math.min(from.surplus, -to.surplus), false);
@@ -242,7 +242,7 @@ class SizePlan {
   revertNeedlessMoves(): void {
     const retiring = new Set(this.#retiring);
     const transfers = [...this.#transfers].filter(([, { from }]) => !retiring.has(from)).sort(([a], [b]) => a - b);
-    for (let changed = true; changed; ) {
+    for (let changed = true; changed;) {
       changed = false;
       for (const [slot, { from, to }] of transfers) {
         const size = this.#sizeOf(slot);

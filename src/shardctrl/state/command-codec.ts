@@ -18,8 +18,7 @@ const envelope = z.object({
 });
 
 type DecodedCommand =
-  | ({ readonly ok: true } & z.output<typeof envelope>)
-  | { readonly ok: false; readonly detail: string };
+  ({ readonly ok: true } & z.output<typeof envelope>) | { readonly ok: false; readonly detail: string };
 
 /** `timestampMs` is the proposal timestamp in cluster time, and `unixMs` the same instant in Unix time. */
 export function encodeControllerCommand(command: ControllerCommand, timestampMs: number, unixMs = timestampMs): Buffer {

@@ -41,7 +41,7 @@ async function measure(
   const start = performance.now();
   const end = start + seconds * 1000;
   const run = async (group: number): Promise<void> => {
-    for (let now = performance.now(); now < end; ) {
+    for (let now = performance.now(); now < end;) {
       await append(log, group, next, data);
       const then = performance.now();
       waits.push(then - now);

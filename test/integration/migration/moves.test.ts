@@ -128,7 +128,7 @@ describe('while slots move', () => {
     while (cluster.controller().runningPlan() !== null) {
       const listed: string[] = [];
       const node = cluster.node([...cluster.machines.keys()][lists++ % 4]!);
-      for (let start: Buffer | null = Buffer.alloc(0); start !== null; ) {
+      for (let start: Buffer | null = Buffer.alloc(0); start !== null;) {
         const page: ListOutcome = await cluster.settle(
           node.kv.list(listRequest({ start, limit: 7, keysOnly: lists % 2 === 0 }), {
             timeoutMs: 8_000,

@@ -63,7 +63,7 @@ describe('a list', () => {
     const tagged = Array.from({ length: 300 }, (_, i) => `{tag}-${String(i).padStart(4, '0')}`);
     await cluster.settle(Promise.all(tagged.map((key) => cluster.send('n1', put(key, 'v')))));
     const listed: string[] = [];
-    for (let start: Buffer | null = Buffer.from('{'); start !== null; ) {
+    for (let start: Buffer | null = Buffer.from('{'); start !== null;) {
       const more: Awaited<ReturnType<typeof page>> = await page(cluster, 'n1', listRequest({ start }));
       listed.push(...more.items.map(({ key }) => String(key)));
       start = more.next;

@@ -19,7 +19,7 @@ interface Seen {
 function drain(queue: SendQueue, credit = Number.POSITIVE_INFINITY): Buffer {
   const target = Buffer.alloc(4 * FRAGMENT_BYTES);
   const out: Buffer[] = [];
-  for (let sent = 0; ; ) {
+  for (let sent = 0; ;) {
     const bytes = queue.fill(target, target.length, credit - sent);
     if (bytes === 0) return Buffer.concat(out);
     sent += bytes;

@@ -97,7 +97,7 @@ export class FinalRequests {
   async #hasLeft(node: SimNode, shard: number): Promise<boolean> {
     const { nodes, scheduler } = this.#options;
     const hosts = (): boolean => hostsOf(newestMap(nodes), shard).includes(node.id);
-    for (const endMs = scheduler.nowMs + PUBLISHED_MS; hosts() && scheduler.nowMs < endMs; ) await this.#sleep();
+    for (const endMs = scheduler.nowMs + PUBLISHED_MS; hosts() && scheduler.nowMs < endMs;) await this.#sleep();
     return !hosts();
   }
 

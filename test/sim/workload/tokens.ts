@@ -50,7 +50,7 @@ export class Tokens {
     const { http, nodes, random } = this.#options;
     const endpoints = nodes.map(({ id }) => `http://${id}:80`);
     const client = http.client({ endpoints, timeoutMs: 1_500, direct: false, random: random.fork('client') });
-    for (let last = false; !last; ) {
+    for (let last = false; !last;) {
       last = this.#healed;
       const created = await this.#attempt(client.admin.createToken({ name: 'sim', roles: ['monitor'] }));
       if (created !== null) this.#tracked = [...this.#tracked, { ...created, valid: true }].slice(-TOKENS_TRACKED);

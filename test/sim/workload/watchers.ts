@@ -100,7 +100,7 @@ export class SimWatcher {
       if (response !== null) this.#receive({ event: 'error', ...JSON.parse(response.body.toString()) });
       return false;
     }
-    for (const chunks = response.stream[Symbol.asyncIterator](); ; ) {
+    for (const chunks = response.stream[Symbol.asyncIterator](); ;) {
       const chunk = await chunks.next().catch(() => null);
       if (chunk === null || chunk.done) return true;
       for (const event of parseEvents(Buffer.from(chunk.value).toString())) {

@@ -38,8 +38,7 @@ export interface SimTransportOptions {
 
 type FrameHandler = (from: NodeId, frame: Buffer) => void;
 type DialResponse =
-  | { readonly refusal: Rejection; readonly clusterId: string | null }
-  | { readonly connection: SimConnection };
+  { readonly refusal: Rejection; readonly clusterId: string | null } | { readonly connection: SimConnection };
 type IdentifyResponse = { readonly refusal: Rejection } | { readonly shown: Identity };
 
 const STABLE_AFTER_MS = 1000;

@@ -13,7 +13,7 @@ export async function defaultUndo(latest: PlanView, planOf: (id: string) => Prom
   const { undoes } = latest;
   if (undoes === undefined) return latest.id;
   if (wasStopped(latest)) return undoes;
-  for (let { id } = latest; ; ) {
+  for (let { id } = latest; ;) {
     const previous = await planOf(`p${Number(id.slice(1)) - 1}`);
     if (previous?.undoes !== undoes || !wasStopped(previous)) return id;
     id = previous.id;

@@ -333,8 +333,7 @@ export interface TxnRequest {
 }
 
 export type TxnOutcome =
-  | { readonly kind: 'transacted'; readonly succeeded: boolean; readonly results: readonly KvOutcome[] }
-  | Failed;
+  { readonly kind: 'transacted'; readonly succeeded: boolean; readonly results: readonly KvOutcome[] } | Failed;
 
 /** Asks that other writes to some keys wait, while their caller reads them and then writes. */
 export interface ReserveRequest {

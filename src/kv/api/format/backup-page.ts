@@ -19,7 +19,7 @@ export function joinRecords(records: readonly PageRecord[]): Buffer {
 
 /** Yields views into `page`. Throws `DecodeError`. */
 export function* splitRecords(page: Uint8Array): Generator<Buffer> {
-  for (const reader = new ByteReader(page); reader.remaining > 0; ) yield reader.bytes32('a record');
+  for (const reader = new ByteReader(page); reader.remaining > 0;) yield reader.bytes32('a record');
 }
 
 /** Decodes a record and verifies its checksums and contents. Throws `DecodeError`. */

@@ -34,7 +34,7 @@ export const encodeItems = (items: readonly string[]): string =>
  */
 export function decodeItems(value: string, type: CollectionType, onItem?: (item: string) => void): string[] | null {
   const items: string[] = [];
-  for (let at = 0; at < value.length; ) {
+  for (let at = 0; at < value.length;) {
     const start = value.indexOf(':', at) + 1;
     const digits = value.slice(at, start - 1);
     const length = Number(digits) >>> 0;

@@ -25,7 +25,7 @@ export function encodeMembers(members: Iterable<LeaseMember>): Buffer {
 /** Returns views into `bytes`. Throws `DecodeError`. */
 export function decodeMembers(bytes: Uint8Array): LeaseMember[] {
   const members: LeaseMember[] = [];
-  for (const reader = new ByteReader(bytes); reader.remaining > 0; ) {
+  for (const reader = new ByteReader(bytes); reader.remaining > 0;) {
     const member = { isLock: reader.u8('member') === 1, key: reader.bytes16('member') };
     if (member.key.length < 1 || member.key.length > MAX_KEY_BYTES) throw new DecodeError('has an invalid member');
     members.push(member);

@@ -54,7 +54,7 @@ export function exceededJsonLimit(text: Buffer, valuesMax: number): string | nul
 
 /** Returns the index of the closing quote, or the length of the text if there is none. */
 function stringEnd(text: Buffer, start: number): number {
-  for (let at = start; at < text.length; ) {
+  for (let at = start; at < text.length;) {
     for (const limit = Math.min(text.length, at + SHORT_BYTES); at < limit; at += text[at] === BACKSLASH ? 2 : 1) {
       if (text[at] === QUOTE) return at;
     }

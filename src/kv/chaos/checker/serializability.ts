@@ -232,7 +232,7 @@ function shortCycle(graph: Graph, start: Transaction): Link[] {
 function shortestCycleThrough(graph: Graph, start: Transaction): Link[] {
   /** For each vertex reached, the last transaction on the way to it. */
   const reachedBy = new Map<Vertex, Link>();
-  for (let level: Vertex[] = [start]; !reachedBy.has(start); ) {
+  for (let level: Vertex[] = [start]; !reachedBy.has(start);) {
     if (level.length === 0) throw new Error('invariant: the transaction is on a cycle');
     const nextLevel: Vertex[] = [];
     for (const vertex of level) {

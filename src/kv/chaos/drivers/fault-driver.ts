@@ -80,7 +80,7 @@ export class FaultDriver<Context extends ClusterContext> {
     const { journal, random, signal } = context;
     const [pending, beganMs] = [familiesFirst(random.shuffle(nemeses)), journal.now()];
     const attempts = new Map<Nemesis<Context>, number>();
-    for (let lastMs = beganMs; pending.length > 0 && journal.now() < lastMs + HOLD_LIMIT_MS; ) {
+    for (let lastMs = beganMs; pending.length > 0 && journal.now() < lastMs + HOLD_LIMIT_MS;) {
       const [aimed, other] = [pending.find(({ isAimed }) => isAimed), pending.find(({ isAimed }) => !isAimed)];
       const isHeld = aimed !== undefined && (other === undefined || journal.now() < beganMs + aimedMs);
       for (const driver of background) driver.isHeld = isHeld;

@@ -60,7 +60,7 @@ async function move({ client, plans, log, random, movingKey }: ChangeContext, ho
 /** Alternates between a split and a move, and undoes each before the next. Runs until aborted. */
 export async function reshardAndReturn(context: ChangeContext): Promise<void> {
   const { client, journal, plans, log, random, signal, movingKey } = context;
-  for (let changes = 0; !signal.aborted; ) {
+  for (let changes = 0; !signal.aborted;) {
     await sleep(random.between(INTERVAL_MS.min, INTERVAL_MS.max), signal);
     if (signal.aborted) return;
     try {

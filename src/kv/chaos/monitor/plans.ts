@@ -86,7 +86,7 @@ export class Plans {
   /** Waits for the last plan after the faults have stopped. Records a stall if it stops making progress. */
   async finish(signal: AbortSignal): Promise<void> {
     await this.#adopt();
-    for (let before = ''; this.#running !== null; ) {
+    for (let before = ''; this.#running !== null;) {
       const { id } = this.#running;
       const plan = await this.#admin.planStatus(id).catch(() => null);
       const moves = plan?.moves.map(({ from, to, phase, keys }) => `${from}→${to} ${phase}, ${keys ?? 0} keys`);

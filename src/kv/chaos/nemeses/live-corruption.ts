@@ -21,7 +21,7 @@ const NOTICE_LIMIT_MS = 4_000;
 async function compact(context: FaultContext, node: string, shard: string): Promise<boolean> {
   const [endpoint, path] = [context.testbed.endpointOf(node), '/v1/admin/compact'];
   let outcome = await callAdmin<CompactionView>(endpoint, { method: 'POST', path, body: { node, shard } });
-  for (const signal = within(context, COMPACTION_LIMIT_MS); outcome.kind === 'ok' && !signal.aborted; ) {
+  for (const signal = within(context, COMPACTION_LIMIT_MS); outcome.kind === 'ok' && !signal.aborted;) {
     if (!outcome.value.nodes.some(({ running }) => running)) return true;
     await sleep(POLL_MS);
     outcome = await callAdmin<CompactionView>(endpoint, { method: 'GET', path });

@@ -46,7 +46,7 @@ async function duringElection(context: FaultContext): Promise<Fault | null> {
   context.pace.rush(4 * LINK_DELAY_MS);
   const beganMs = journal.now();
   const first = await crashSoon(context, leader);
-  for (const signal = within(context, WAIT_LIMIT_MS); !signal.aborted && (await termOf()) === term; )
+  for (const signal = within(context, WAIT_LIMIT_MS); !signal.aborted && (await termOf()) === term;)
     await sleep(POLL_MS);
   // Until then, the votes are on their way, or the winner's first entry is.
   await sleep(random.between(ELECTION_DELAY_MS, 4 * ELECTION_DELAY_MS));

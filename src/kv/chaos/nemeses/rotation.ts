@@ -23,7 +23,7 @@ export const ROTATION: Nemesis = {
     const [keys, beganMs] = [sampleKeys(context), journal.now()];
     const victims: string[] = [];
     // The first victim is a follower, so that the first election has a log that is merely shorter.
-    for (let next = [follower, leader]; victims.length <= ELECTIONS && next.length > 0 && !signal.aborted; ) {
+    for (let next = [follower, leader]; victims.length <= ELECTIONS && next.length > 0 && !signal.aborted;) {
       const [victim, previous] = [next.shift()!, victims.at(-1)];
       const others = testbed.ids.filter((id) => id !== victim);
       victims.push(victim);

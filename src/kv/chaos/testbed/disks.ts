@@ -125,7 +125,7 @@ export class Disks {
     const file = openSync(path, 'a');
     try {
       // Halve the block size until even small writes fail.
-      for (let size = BLOCK.length; size >= 512; ) {
+      for (let size = BLOCK.length; size >= 512;) {
         if (!written(file, size)) size >>= 1;
       }
     } finally {

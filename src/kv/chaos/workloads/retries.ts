@@ -144,7 +144,7 @@ class RetriesRun implements WorkloadRun<NamedClient> {
   }
 
   async finish(): Promise<void> {
-    for (let failures = 0; this.#waiting.length > 0; ) {
+    for (let failures = 0; this.#waiting.length > 0;) {
       failures = (await this.#revisitDue(Number.POSITIVE_INFINITY)) ? 0 : failures + 1;
       if (failures === MAX_FINAL_FAILURES) throw new Error(`${this.#waiting.length} requests could not be repeated`);
     }

@@ -4,8 +4,7 @@ import { type ClusterView, type HttpResponse, type HttpSend, QuorateClient } fro
 const PROBE_MS = 1_000;
 
 export type Readiness =
-  | { readonly ready: true; readonly view: ClusterView }
-  | { readonly ready: false; readonly waitingFor: string };
+  { readonly ready: true; readonly view: ClusterView } | { readonly ready: false; readonly waitingFor: string };
 
 const waitingFor = (what: string): Readiness => ({ ready: false, waitingFor: what });
 

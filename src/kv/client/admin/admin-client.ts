@@ -238,7 +238,7 @@ export class AdminClient extends AccessClient {
    */
   async planReceipts(id: string, options: CallOptions = {}): Promise<readonly ReceiptView[]> {
     const receipts: ReceiptView[] = [];
-    for (let after: number | undefined = 0; after !== undefined; ) {
+    for (let after: number | undefined = 0; after !== undefined;) {
       const page: ReceiptsView = await this.#admin(
         'GET /v1/admin/reshard/{id}/receipts',
         { id, after },

@@ -118,7 +118,7 @@ export class LockRequest {
 
   async #wait(signal: AbortSignal): Promise<HeldLock> {
     const { clock, random } = this.#context;
-    for (let failures = 0; ; ) {
+    for (let failures = 0; ;) {
       try {
         const lock = await this.#attempt(true, signal);
         if (lock !== null) return lock;

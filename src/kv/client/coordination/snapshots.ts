@@ -74,7 +74,7 @@ export class Snapshots {
     const watching = this.#drain(events).finally(() => stop.abort());
     watching.catch(ignore);
     try {
-      for (let previous: string | null = null; ; ) {
+      for (let previous: string | null = null; ;) {
         if (!this.#isOutdated) await abortable(this.#changed.wait(), stop.signal);
         this.#isOutdated = false;
         const startMs = clock.monotonicMs();

@@ -155,7 +155,7 @@ export async function deleteRange(
   checkOptions(options, { ...CALL_OPTIONS, onProgress: FUNCTION });
   const query = deletionQuery(range);
   const call = { method: 'DELETE', path: '/v1/kv', query, safety: 'repeatable' } as const;
-  for (let total = 0; ; ) {
+  for (let total = 0; ;) {
     const { deleted, more } = await context.caller.call(call, options, (response) =>
       readView<{ deleted: number; more: boolean }>(response, 'deleted'),
     );

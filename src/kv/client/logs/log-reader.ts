@@ -71,7 +71,7 @@ export class LogReader {
     const call = { timeoutMs, signal: stop.signal };
     const trigger = new AppendTrigger(this.#context, this.#client, this.#log, call);
     try {
-      for (let previousHead = 0n; ; ) {
+      for (let previousHead = 0n; ;) {
         trigger.beginRound();
         const head = await this.#request(() => readHead(this.#client, this.#log, call), stop.signal);
         if (head < previousHead) {

@@ -91,7 +91,7 @@ export class MapWatcher {
     this.#fetching = true;
     const { clock, maps, controller } = this.#options;
     try {
-      for (let before = -1; before < maps.epoch; ) {
+      for (let before = -1; before < maps.epoch;) {
         before = maps.epoch;
         // A plan can publish dozens of maps a second. Ownership hints cover the gap between fetches.
         const waitMs = this.#lastFetchMs + fanOutIntervalMs(maps.map) - clock.monotonicMs();

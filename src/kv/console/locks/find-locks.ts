@@ -25,7 +25,7 @@ export async function findLocks(
   const names: Buffer[] = [];
   const left = [...prefixes];
   let last = after;
-  for (let pages = 0; left.length > 0 && pages < MAX_PAGES && names.length < MAX_CANDIDATES; ) {
+  for (let pages = 0; left.length > 0 && pages < MAX_PAGES && names.length < MAX_CANDIDATES;) {
     const start = last === null ? undefined : boundBefore(last, true);
     const { items, cursor } = await client.listPage({ prefix: left[0]!, start, ...PAGE, ...options });
     for (const { key, lease, contentType } of items) {

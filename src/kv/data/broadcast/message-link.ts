@@ -105,7 +105,7 @@ export class MessageLink {
     const { clock, rpc, peers } = this.#options;
     this.#isRunning = true;
     // Keep calling an unresponsive node even without messages, or the next publisher would wait for it again.
-    for (let isSilent = false; !this.#isClosed && (this.#queues.size > 0 || isSilent); ) {
+    for (let isSilent = false; !this.#isClosed && (this.#queues.size > 0 || isSilent);) {
       const kind = await this.#call(this.#nextEntries());
       isSilent = kind === 'lost' && peers().includes(this.#node);
       if (kind !== 'reply') await delay(clock, RETRY_MS);

@@ -111,7 +111,7 @@ export class LeasedWrites {
 
   async #transact(calls: StoreCalls, txn: TxnRequest, mayPrune = true): Promise<TxnOutcome> {
     const full = { ...txn, success: withAttachments(txn.success), failure: withAttachments(txn.failure) };
-    for (let hasRoom = mayPrune; ; ) {
+    for (let hasRoom = mayPrune; ;) {
       const outcome = await calls.transact(full, { noForward: calls.context.noForward });
       if (outcome.kind === 'transacted') {
         const { length } = outcome.succeeded ? txn.success : txn.failure;

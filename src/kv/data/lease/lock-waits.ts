@@ -96,7 +96,7 @@ export class LockWaits {
 
   async #follow(lock: AwaitedLock): Promise<void> {
     const { clock } = this.#options;
-    for (let pollAtMs = clock.monotonicMs() + this.#pollMs; lock.waits.size > 0; ) {
+    for (let pollAtMs = clock.monotonicMs() + this.#pollMs; lock.waits.size > 0;) {
       const woken = new Promise<void>((resolve) => {
         lock.wake = resolve;
       });

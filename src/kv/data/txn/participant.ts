@@ -53,9 +53,7 @@ export type Command<Kind extends KvCommand['kind']> = Extract<KvCommand, { kind:
 
 /** The result of a proposal. A `rejected` command was certainly not applied, and an `unknown` one may have been. */
 export type Proposed =
-  | KvResult
-  | { readonly kind: 'rejected'; readonly reason: Rejection }
-  | { readonly kind: 'unknown' };
+  KvResult | { readonly kind: 'rejected'; readonly reason: Rejection } | { readonly kind: 'unknown' };
 
 /** What a proposal takes from the request that it serves. */
 type Origin = Pick<KeyWriteWaiter, 'span' | 'deadlineMs'>;

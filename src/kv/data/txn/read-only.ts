@@ -321,7 +321,7 @@ export class ReadOnlyTransactions {
     const reading: Reading = { plan, miscounted, context, deadline, retry, snapshot, expiredByMs, ...progress };
     let error: ApiError | undefined;
     try {
-      for (let hasTime = true; hasTime; ) {
+      for (let hasTime = true; hasTime;) {
         const result = await this.#runRound(reading);
         if (Array.isArray(result)) {
           snapshot.count('txn');

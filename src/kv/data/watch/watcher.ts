@@ -176,7 +176,7 @@ export class Watcher implements WatchStream {
     this.#lease?.close();
     this.#lease = lease;
     for (const sample of pinned) {
-      for (let start: Buffer | null = range.start; start !== null; ) {
+      for (let start: Buffer | null = range.start; start !== null;) {
         await this.#queue.waitForSpace();
         const next: Buffer | null | 'lost' = await this.#sendPage(sample, { ...range, start });
         if (next === 'lost') {

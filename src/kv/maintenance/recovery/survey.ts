@@ -43,7 +43,7 @@ export async function takeSurvey(
   const responses = new Map<NodeId, NodeReport | null>();
   let reports: NodeReport[] = [];
   // Each report can name nodes that the earlier ones did not know.
-  for (let next = [self]; next.length > 0; ) {
+  for (let next = [self]; next.length > 0;) {
     await Promise.all(next.map(async (node) => responses.set(node, await fetch(node))));
     reports = [...responses.keys()].sort(compareNodeIds).flatMap((node) => responses.get(node) ?? []);
     if (reports.length === 0) throw new Obstacle('unavailable', `${self} cannot report its replicas`);

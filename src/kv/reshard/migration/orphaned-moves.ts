@@ -175,7 +175,7 @@ export class OrphanedMoves {
     const { clock, shards } = this.#options;
     const abort = encodeCommand({ kind: 'abort_import', move, slots }, 0);
     const slot = slots[0]![0];
-    for (let to = known; ; ) {
+    for (let to = known; ;) {
       const machine = shards.leaderMachine(from);
       if (machine?.moveOf(slot) !== move) break;
       const state = machine.stateOf(slot);

@@ -375,7 +375,7 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
         this.#memtableFlush = null;
       });
       const finished = this.#memtableFlush.then(() => true);
-      for (let isFinished = false; !isFinished; ) {
+      for (let isFinished = false; !isFinished;) {
         isFinished = await Promise.race([finished, sleep(POLL_MS, false)]);
         if ((await this.#firstRemaining(logs)) === undefined) return true;
       }

@@ -138,7 +138,7 @@ export class LevelReader {
     };
     add(this.#scanLogs(range));
     // A reverse scan meets the versions of a row oldest first, so a row is complete only when the next one begins.
-    for (let next = 0, newest: Version | undefined; ; ) {
+    for (let next = 0, newest: Version | undefined; ;) {
       while (next < ahead.length && (cursors[0] === undefined || order(entryOf(ahead[next]!), cursors[0].row.key) <= 0))
         add(this.#scanTable(ahead[next++]!, range));
       const cursor = cursors.shift();

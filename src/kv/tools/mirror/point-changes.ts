@@ -28,7 +28,7 @@ export async function* newestLast(
   read: () => AsyncIterable<Buffer>,
   maxBytes = MAX_INDEX_BYTES,
 ): AsyncGenerator<Buffer> {
-  for (let start = 0; start < HASHES; ) {
+  for (let start = 0; start < HASHES;) {
     const revisions = new Map<string, number>();
     let end = HASHES;
     let bytes = 0;

@@ -23,7 +23,7 @@ export class RetainedRange {
     }
     if (after < (this.base ?? log.base)) throw new Error(`invariant: entry ${after + 1} is retained after its release`);
     const runs = this.#runs;
-    for (let first = log.base; first <= to; ) {
+    for (let first = log.base; first <= to;) {
       const term = log.termAt(first)!;
       if (runs.at(-1)?.term !== term) runs.push({ first, term });
       first = log.lastIndexWithTermAtMost(to, term) + 1;

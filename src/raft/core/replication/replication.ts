@@ -93,7 +93,7 @@ export function sendRetained(core: CoreState, id: ReplicaId, entries: readonly E
   const member = core.leading?.member(id);
   if (member?.state !== 'replicate' || member.next !== entries[0]?.index || needsSnapshot(core, member)) return;
   const { inflights } = member;
-  for (let to = 0; to < entries.length && !inflights.full && inflights.bytes < windowBytes; ) {
+  for (let to = 0; to < entries.length && !inflights.full && inflights.bytes < windowBytes;) {
     const from = to;
     // Several messages per window keep the link busy while the follower writes the first.
     const limit = Math.min(core.options.maxMessageBytes, inflights.freeBytes, windowBytes / 8);

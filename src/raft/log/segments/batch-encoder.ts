@@ -44,7 +44,7 @@ export class BatchEncoder {
 
   /** Encodes one record per run of entries with the same term. */
   entries(group: number, entries: readonly Entry[], type: RecordType = RecordType.Entries): void {
-    for (let from = 0; from < entries.length; ) {
+    for (let from = 0; from < entries.length;) {
       const term = entries[from]!.term;
       let to = from + 1;
       while (to < entries.length && entries[to]!.term === term) to++;

@@ -228,7 +228,7 @@ export function readRecord(bytes: Buffer, at: number, end: number): RecordView |
 
 /** Iterates lazily over a batch's records, so the caller may modify the batch. Throws like `readRecord`. */
 export function* recordsOf(batch: Buffer): Generator<RecordView, void> {
-  for (let at = BATCH_HEADER_BYTES; ; ) {
+  for (let at = BATCH_HEADER_BYTES; ;) {
     const record = readRecord(batch, at, batch.length);
     if (record === null) return;
     at = record.body.byteOffset - batch.byteOffset + record.body.length;
@@ -238,7 +238,7 @@ export function* recordsOf(batch: Buffer): Generator<RecordView, void> {
 
 /** Iterates over the records in a part of a segment that starts with one. Throws like `readRecord`. */
 export function* recordsAcrossBatches(bytes: Buffer): Generator<RecordView, void> {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     // A record's first byte is its type, which is neither padding nor the start of a batch header.
     if (bytes[at] === 0) at++;
     else if (bytes[at] === BATCH_MAGIC_BYTES[0]) at += BATCH_HEADER_BYTES;

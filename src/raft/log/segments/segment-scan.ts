@@ -51,7 +51,7 @@ export function scanSegment(
 ): SegmentScan {
   const found: ScannedBatch[] = [];
   let synced = syncedAtLeast === 'preamble' ? 0 : syncedAtLeast;
-  for (let at = SEGMENT_HEADER_BYTES; at >= 0 && at < bytes.length; ) {
+  for (let at = SEGMENT_HEADER_BYTES; at >= 0 && at < bytes.length;) {
     const header = readBatchHeader(bytes, at, segment, salt, name);
     if (header === null) {
       at = findBatchMagic(bytes, at + 8);

@@ -170,7 +170,7 @@ export class SegmentedLog {
   /** Frees what space it can and writes the blocked batches. Returns 'full' if any remain. */
   retry(): 'ok' | 'full' {
     // Writing some of the batches may free space for the rest.
-    for (let progressed = true; progressed && !this.#blocked.empty; ) {
+    for (let progressed = true; progressed && !this.#blocked.empty;) {
       this.#writeCompactions();
       this.#reclaimAll();
       // Only sealed segments can be deleted, and on a full disk no write will fill the last one. If it is mostly
@@ -202,7 +202,7 @@ export class SegmentedLog {
    */
   #reclaimAll(): void {
     this.#retained.clear();
-    for (const before = this.#head.segment; ; ) {
+    for (const before = this.#head.segment; ;) {
       this.sync();
       if (this.#hasDeadSegment()) this.#removeOldest();
       else if (!this.#isWorthCopying(before) || !this.#copyOldest()) return;

@@ -153,7 +153,7 @@ export class RangeCache {
     if (from >= to) return;
     const [gte, lt] = [Buffer.from(from, 'latin1'), Buffer.from(to, 'latin1')];
     const wanted = rows.filter(({ key }) => compareBytes(key, gte) >= 0 && compareBytes(key, lt) < 0);
-    for (let first = 0; from < to; ) {
+    for (let first = 0; from < to;) {
       let next = first;
       for (let bytes = 0; next < wanted.length && bytes < BLOCK_BYTES; next++)
         bytes += wanted[next]!.key.length + wanted[next]!.value.length;

@@ -87,7 +87,7 @@ export function packRows(rows: readonly EngineRow[]): Buffer {
 /** Returns views into `packed`, or null if it is malformed. */
 export function unpackRows(packed: Buffer): EngineRow[] | null {
   const rows: EngineRow[] = [];
-  for (let at = 0; at < packed.length; ) {
+  for (let at = 0; at < packed.length;) {
     const keyAt = at + ROW_HEADER_BYTES;
     if (keyAt > packed.length) return null;
     const valueAt = keyAt + packed.readUInt32BE(at);

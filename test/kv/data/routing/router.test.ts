@@ -871,7 +871,7 @@ describe('the router', () => {
     const fixture = new Fixture();
     fixture.hosted = false;
     for (let i = 0; i < 40; i++) fixture.execute(plain);
-    for (let answered = 0; fixture.scheduler.nowMs < 1_000; ) {
+    for (let answered = 0; fixture.scheduler.nowMs < 1_000;) {
       await fixture.run(5);
       for (; answered < fixture.calls.length; answered++) fixture.reject(fixture.calls[answered]!, 'not_leader');
     }
@@ -898,7 +898,7 @@ describe('the router', () => {
     const fixture = new Fixture();
     fixture.hosted = hosted;
     for (let i = 0; i < 40; i++) fixture.execute(plain);
-    for (let answered = 0; fixture.scheduler.nowMs < 1_000; ) {
+    for (let answered = 0; fixture.scheduler.nowMs < 1_000;) {
       await fixture.run(5);
       for (const end = fixture.calls.length; answered < end; answered++) {
         const call = fixture.calls[answered]!;

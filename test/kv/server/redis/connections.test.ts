@@ -402,7 +402,7 @@ it('closes a subscriber that does not read, and no other', async () => {
   for (const subscriber of [slow, fast]) await subscriber.call('subscribe', 'c');
   slow.socket.pause();
   const payload = 'x'.repeat(100_000);
-  for (let receivers: unknown = 2; receivers === 2; ) {
+  for (let receivers: unknown = 2; receivers === 2;) {
     receivers = await publisher.call('publish', 'c', payload);
     expect(await fast.next()).toEqual(['message', 'c', payload]);
     expect(pool.bytes).toBeLessThanOrEqual(pool.limitBytes);

@@ -151,7 +151,7 @@ describe('snapshot reads over deleted rows', () => {
     const snapshot = engine.snapshot();
     await fill(1, 1, Buffer.from('later'));
     const rows: EngineRow[] = [];
-    for (let gte: Buffer = Buffer.of(0); ; ) {
+    for (let gte: Buffer = Buffer.of(0); ;) {
       const page = await snapshot.range({ gte, lt: END, limit: 2 });
       if (page.length === 0) break;
       rows.push(...page);

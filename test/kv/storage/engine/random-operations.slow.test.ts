@@ -109,7 +109,7 @@ it('matches the model under concurrent reads and compactions', { timeout: SECOND
   const directory = temporaryDirectory();
   const engines = await openLevelEngines({ directory });
   const run = new Run(await engines.open('shard'));
-  for (const untilMs = performance.now() + SECONDS * 1_000; performance.now() < untilMs; ) await run.step();
+  for (const untilMs = performance.now() + SECONDS * 1_000; performance.now() < untilMs;) await run.step();
   await run.end();
   const again = await engines.open('shard');
   expect(versions(await again.range(ALL))).toEqual(sorted(run.model));

@@ -43,7 +43,7 @@ export const reusedId: Scenario = {
     const hasReturned = (): boolean => (incarnationOf(mapOf(context), id) ?? incarnation) !== incarnation;
     if (!(await until(hasReturned, RECOVERY_TIMEOUT_MS))) return fail(`${id} did not return: ${cluster.describe()}`);
     // Replicas now move to the node, with pauses in between. Later scenarios rely on members that stay in place.
-    for (let epoch = 0; epoch < mapOf(context).epoch && (await awaitSettled(context, `${id} returned`)); ) {
+    for (let epoch = 0; epoch < mapOf(context).epoch && (await awaitSettled(context, `${id} returned`));) {
       epoch = mapOf(context).epoch;
       await until(() => mapOf(context).epoch > epoch, QUIET_MS);
     }

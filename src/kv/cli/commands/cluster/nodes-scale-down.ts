@@ -50,7 +50,7 @@ export const nodesScaleDownCommand = (yargs: Argv<GlobalOptions>) =>
         await confirmDrain(client, args.yes, ids);
         // All drains start together, so that no replica moves to a node that leaves next. The
         // check repeats, because a node that restarts while others are draining joins again.
-        for (let isDone = false; !isDone; ) {
+        for (let isDone = false; !isDone;) {
           const removed = await Promise.all(ids.map((id) => requestRemoval(client, id)));
           for (const id of ids.filter((_, i) => !removed[i])) await waitUntilRemoved(client, id);
           isDone = !removed.includes(false);

@@ -37,7 +37,7 @@ export async function collectSlotStats(
   const collect = async ({ id, slots }: ShardEntry): Promise<void> => {
     const stats: SlotStats[] = [];
     try {
-      for (let left = slots; countSlots(left) > 0; ) {
+      for (let left = slots; countSlots(left) > 0;) {
         const page = firstSlots(left, PAGE_SLOTS);
         stats.push(...(await shards.slotStats(id, page, Math.max(1, deadlineMs - clock.monotonicMs()))));
         left = subtractSlots(left, page);

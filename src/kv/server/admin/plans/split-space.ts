@@ -23,7 +23,7 @@ export function findSplitSources(
   const { map } = view;
   const unsplittable: [GroupId, string][] = [];
   // Without one source the planner may choose another, which has to be checked in turn.
-  for (let splitSources = map.shards.map(({ id }) => id); ; ) {
+  for (let splitSources = map.shards.map(({ id }) => id); ;) {
     const result = draftWith(splitSources);
     if (!result.ok || result.draft.newShards.length === 0) return NO_SPLIT_SOURCES;
     const shortages = shortagesOf(view, result.draft);

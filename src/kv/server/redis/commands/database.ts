@@ -70,7 +70,7 @@ class Matches {
     const pageBytes = items.reduce((sum, { key }) => sum + key.length + ELEMENT_BYTES, 0);
     // The keys exist once more when the reply is encoded.
     if (!this.#memory.trySet(2 * (this.bytes + pageBytes))) throw new CommandError(errorReply(this.#memory.rejection));
-    for (let at = 0; at < items.length && !this.#context.isCancelled?.(); )
+    for (let at = 0; at < items.length && !this.#context.isCancelled?.();)
       at = await runInTurn(this.#context, () => this.#addSlice(items, at));
   }
 
@@ -135,7 +135,7 @@ async function keys(session: Session, [, pattern]: Args, context: ServeContext):
 
 async function countKeys(session: Session, _args: Args, context: ServeContext): Promise<Reply> {
   let count = 0;
-  for (const walk = walkOf(session, 'read', [databasePrefix(session.database)]); walk.position !== null; ) {
+  for (const walk = walkOf(session, 'read', [databasePrefix(session.database)]); walk.position !== null;) {
     const { items, counted = 0 } = await walk.nextPage({ limit: PAGE_KEYS, isCount: true }, context);
     count += counted + items.filter(isLive).length;
   }

@@ -205,7 +205,7 @@ function splitInline(text: Bytes): Bytes[] | null {
   const line = text.replace(/^[ \t\r\v\f]+/, '');
   const args: Bytes[] = [];
   let arg = '';
-  for (INLINE_PART.lastIndex = 0; INLINE_PART.lastIndex < line.length; ) {
+  for (INLINE_PART.lastIndex = 0; INLINE_PART.lastIndex < line.length;) {
     const match = INLINE_PART.exec(line);
     if (match === null) throw new ProtocolError('unbalanced quotes in request');
     const [, word = '', doubleQuoted = '', singleQuoted = '', space] = match;

@@ -47,7 +47,7 @@ export class SharedScripts {
   /** Copies those of the scripts that only other nodes have. Resolves to false if a node in `from` has not responded. */
   async fetch(token: string, wanted: readonly string[], from = this.#peers.nodes()): Promise<boolean> {
     const isMissing = (sha: string): boolean => this.cache.find(token, sha) === undefined;
-    for (let missing = wanted.filter(isMissing); missing.length > 0; ) {
+    for (let missing = wanted.filter(isMissing); missing.length > 0;) {
       const responses = await this.#send.find([token, missing], from);
       for (const scripts of responses.values()) this.#add(scripts ?? []);
       if (missing.every(isMissing)) return responses.size === from.length;

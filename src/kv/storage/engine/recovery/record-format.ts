@@ -86,7 +86,7 @@ export class RecordWalker {
 
   /** Returns false once the walk has stopped. */
   push(chunk: Buffer): boolean {
-    for (let at = Math.max(0, this.#end - this.#before); this.#broken === null; ) {
+    for (let at = Math.max(0, this.#end - this.#before); this.#broken === null;) {
       const next = readFragment(chunk, at);
       if (next.kind === 'end') break;
       if (next.kind === 'fragment') at = next.end;

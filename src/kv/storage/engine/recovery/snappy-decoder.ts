@@ -41,7 +41,7 @@ export function decodeSnappy(packed: Buffer, scratch?: Buffer): Buffer {
   const source = new DataView(packed.buffer, packed.byteOffset, packed.length);
   const target = new DataView(out.buffer, out.byteOffset, length);
   let at = 0;
-  for (let from = reader.offset, end = packed.length; from < end; ) {
+  for (let from = reader.offset, end = packed.length; from < end;) {
     const tag = source.getUint8(from++);
     const kind = tag & 3;
     const extraBytes = kind === 0 ? Math.max(0, (tag >>> 2) - 59) : OFFSET_BYTES[kind]!;

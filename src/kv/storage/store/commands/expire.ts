@@ -170,7 +170,7 @@ async function scan(
   to: Buffer,
   visit: (row: Buffer, value: Buffer) => boolean,
 ): Promise<void> {
-  for (let gte = from; ; ) {
+  for (let gte = from; ;) {
     const rows = await state.engine.range({ gte, lt: to, limit: SCAN_ROWS });
     for (const { key, value } of rows) if (!visit(key, value)) return;
     if (rows.length < SCAN_ROWS) return;

@@ -37,7 +37,7 @@ export async function rebuildFilter(state: StoreState, rows: ViewableRows, job: 
   let missing = slots.idempotencyRecords;
   filter.beginRebuild();
   try {
-    for (let gte = idempotencyStart(Math.max(0, hasRecords.indexOf(1))); ; ) {
+    for (let gte = idempotencyStart(Math.max(0, hasRecords.indexOf(1))); ;) {
       const part = { gte, lt: range.lt, limit: job.step.rows, maxBytes: job.step.bytes };
       const page = await snapshot.range(part);
       let bytes = 0;

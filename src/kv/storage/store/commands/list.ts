@@ -86,7 +86,7 @@ export type RangeReads<T> = Generator<EngineRange, T, readonly EngineRow[]>;
  */
 export async function readNow<T>(rows: ViewableRows, reads: RangeReads<T>, within?: EngineRange): Promise<T> {
   let step = reads.next();
-  for (let count = 0; !step.done && count < MAX_CACHED_ROWS; ) {
+  for (let count = 0; !step.done && count < MAX_CACHED_ROWS;) {
     const cached = rows.cachedRange?.(step.value) ?? null;
     if (cached === null) break;
     count += cached.length;

@@ -120,7 +120,7 @@ export function decodeEvents(bytes: Uint8Array): HistoryEvent[] {
 /** Returns the commits of cross-shard transactions, which `decodeEvents` skips. Throws `DecodeError`. */
 export function decodeCommits(bytes: Uint8Array): CommittedTxn[] {
   const commits: CommittedTxn[] = [];
-  for (const events = new ByteReader(bytes); events.remaining > 0; ) {
+  for (const events = new ByteReader(bytes); events.remaining > 0;) {
     const event = readEvent(events);
     if (event.kind !== 'committed') continue;
     const reader = new ByteReader(event.body);
@@ -135,7 +135,7 @@ export function decodeCommits(bytes: Uint8Array): CommittedTxn[] {
  */
 export function decodeChanges(bytes: Uint8Array, after: number, through: number, prefix: Buffer) {
   const last = new Map<string, EncodedPut | Removal<Buffer>>();
-  for (const reader = new ByteReader(bytes); reader.remaining > 0; ) {
+  for (const reader = new ByteReader(bytes); reader.remaining > 0;) {
     const event = readEvent(reader);
     if ('key' in event && event.index > after && event.index <= through && hasPrefix(event.key, prefix))
       last.set(event.key.toString('latin1'), event);

@@ -128,9 +128,7 @@ export type Declined = Blocked | { readonly kind: 'deferred' } | { readonly kind
 
 /** What a shard has done with one member of a shared commit. See refute.ts for `refuted`. */
 export type Verdict =
-  | { readonly kind: 'admitted' }
-  | { readonly kind: 'refuted'; readonly vote: Evaluation }
-  | Declined;
+  { readonly kind: 'admitted' } | { readonly kind: 'refuted'; readonly vote: Evaluation } | Declined;
 
 /**
  * A locked key's record, or only its name if it is missing. Type and value are empty unless a member reads them, except

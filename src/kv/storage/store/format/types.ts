@@ -33,9 +33,7 @@ export interface Blocked {
 export const LOCKED: Blocked = { kind: 'blocked', cause: 'locked' };
 
 export type LookupResult =
-  | { readonly kind: 'found'; readonly record: KvRecord }
-  | { readonly kind: 'missing' }
-  | NotServing;
+  { readonly kind: 'found'; readonly record: KvRecord } | { readonly kind: 'missing' } | NotServing;
 
 export interface ListRequest {
   /** Inclusive. */

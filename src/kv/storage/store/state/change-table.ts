@@ -65,7 +65,7 @@ export class ChangeTable {
   /** Loads the table in pages, so that other replicas on this node are not blocked. */
   async open(engine: RowReader): Promise<void> {
     const lt = tableStart(this.#table + 1);
-    for (let gte = tableStart(this.#table); ; ) {
+    for (let gte = tableStart(this.#table); ;) {
       const page = await engine.range({ gte, lt, limit: ROWS_PER_READ });
       for (const row of page) this.#load(row);
       if (page.length < ROWS_PER_READ) return;

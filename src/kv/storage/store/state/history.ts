@@ -262,7 +262,7 @@ export const readHistoryRow = (key: Buffer, row: Buffer) => readCheckedRow(key, 
  */
 function firstWhere(start: number, end: number, test: (number: number) => boolean): number {
   let low = start;
-  for (let high = end, step = 2 ** Math.ceil(Math.log2(end - start)); low < high; ) {
+  for (let high = end, step = 2 ** Math.ceil(Math.log2(end - start)); low < high;) {
     const middle = Math.ceil(low / step) * step;
     if (middle >= high) step /= 2;
     else if (test(middle)) high = middle;

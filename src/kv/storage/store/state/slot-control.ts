@@ -50,7 +50,7 @@ export class SlotControl {
    */
   eachRun(first: number, end: number, visit: (first: number, end: number) => void): void {
     const isOneRun = this.#isUniform(first, end);
-    for (let slot = first; slot < end; ) {
+    for (let slot = first; slot < end;) {
       const limit = Math.min(end, (blockOf(slot) + 1) * BLOCK_SLOTS);
       let next = slot + 1;
       if (isOneRun || this.#isUniform(slot, limit)) next = limit;

@@ -26,7 +26,7 @@ export async function eachRow(
   afterPage: AfterPage,
   visit: (row: EngineRow) => boolean,
 ): Promise<boolean> {
-  for (let gte = from; ; ) {
+  for (let gte = from; ;) {
     const page = await reader.range({ gte, lt: to, limit: PAGE_ROWS, maxBytes: PAGE_BYTES });
     let bytes = 0;
     for (const row of page) {

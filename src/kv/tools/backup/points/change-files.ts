@@ -80,7 +80,7 @@ export class ChangeFiles {
   /** Yields the record or removal with the highest revision of each key in the range, in no particular order. */
   async *latest(range: NameRange, options: MergeOptions = {}): AsyncGenerator<Buffer[]> {
     const { base, indexBytes = INDEX_BYTES, onProgress } = options;
-    for (let from = 0; from < HASHES; ) {
+    for (let from = 0; from < HASHES;) {
       const index = new RevisionIndex(from, indexBytes);
       const progressOf = (step: 0 | 1 | 2) => (share: number) =>
         onProgress?.((from + ((index.to - from) * (step + share)) / 3) / HASHES);

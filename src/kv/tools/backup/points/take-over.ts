@@ -75,7 +75,7 @@ async function checkStopped({ storage, clock, log }: TakeOverOptions, last: Stor
   }
   const watchMs = Math.min(quietMs, MAX_WATCH_MS);
   log('info', `checking for ${Math.round(watchMs / 1_000)}s that cluster ${last.cluster_id} has stopped writing`);
-  for (const endMs = clock.monotonicMs() + watchMs; clock.monotonicMs() < endMs; ) {
+  for (const endMs = clock.monotonicMs() + watchMs; clock.monotonicMs() < endMs;) {
     await sleep(clock, POLL_MS);
     if ((await listFiles()).some(({ name }) => !before.has(name)))
       throw rejection('still writes', 'stop its backup first, or give this cluster a target of its own');

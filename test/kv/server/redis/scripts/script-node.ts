@@ -43,7 +43,7 @@ export class ScriptNode {
     const scripts = new SessionScripts(this.#cache, () => token);
     return async (...args) => {
       const step = stepOf(0, [callOf(findCommand(args), args, 0, scripts)], null);
-      for (let names = step.names; ; ) {
+      for (let names = step.names; ;) {
         const snapshot = { keys: new Map(names.map((name) => [name, null])), nowMs: 1e12, valueBytes: 1_048_576 };
         const run = step.hasScript
           ? await this.pool.run(snapshot, [step], token, isCancelled)

@@ -197,7 +197,7 @@ export class Machine {
       );
     }
     const { history } = this.machine;
-    for (let after: number | null = history.floor; after !== null; ) {
+    for (let after: number | null = history.floor; after !== null;) {
       const page = history.read(after, Number.POSITIVE_INFINITY);
       for (const event of decodeEvents(page.events)) if (event.index > after) lines.push(JSON.stringify(event));
       after = page.through;

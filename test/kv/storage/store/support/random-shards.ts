@@ -162,7 +162,7 @@ export class RandomShards {
 
   async #checkList({ machine }: ReplicatedShard): Promise<void> {
     const listed: Buffer[] = [];
-    for (let start: Buffer | null = Buffer.alloc(0); start !== null; ) {
+    for (let start: Buffer | null = Buffer.alloc(0); start !== null;) {
       const [limit, maxBytes] = [this.#random.int(1, 5), this.#random.int(1, 2_000)];
       const page = await machine.listPage({ start, end: null, limit, maxBytes, keysOnly: true });
       listed.push(...page.items.map(({ key }) => key));
