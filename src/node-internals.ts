@@ -12,7 +12,10 @@ interface InternalSocket extends Socket {
   readonly _handle?: { getpeername(result: object): number } | null;
 }
 
-/** Returns the TCP socket below a TLS socket, or a plain socket itself. Closing either one closes both. */
+/**
+ * Returns the TCP socket below a TLS socket, or a plain socket itself. Closing either one closes both. In an event of
+ * the TLS socket, close only that one: Node.js 26 would otherwise free the session while OpenSSL is using it.
+ */
 export const tcpSocketOf = (socket: Socket): Socket => (socket as InternalSocket)._parent ?? socket;
 
 /** Asks the kernel whether the connection still exists. `remoteAddress` makes the same call, but caches its result. */

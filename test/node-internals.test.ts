@@ -4,6 +4,7 @@ import { createServer, type ServerResponse } from 'node:http';
 import { createServer as createHttpsServer } from 'node:https';
 import { type AddressInfo, connect, type Server, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
+import { setImmediate } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import * as internals from '../src/node-internals.js';
@@ -61,4 +62,6 @@ it('starts a TLS handshake on demand, finds its TCP socket, and sees a reset tha
   expect(internals.isConnected(secure)).toBe(true);
   client.resetAndDestroy();
   expect([secure.destroyed, internals.isConnected(secure)]).toEqual([false, false]);
+  // This still runs within the handshake's callback. Closing the TCP socket there crashes Node.js 26.
+  await setImmediate();
 });

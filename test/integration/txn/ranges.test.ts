@@ -128,7 +128,10 @@ describe.each([
     expect(await holds({ prefix, exists: false })).toBe(false);
   });
 
-  it.skipIf(shard === 0)('lets only one of several transactions fill it', async () => {
+  // The remaining tests write.
+  if (shard === 0) return;
+
+  it('lets only one of several transactions fill it', async () => {
     const create = (i: number) => ({
       compare: [{ prefix, exists: false }],
       success: [putOp(`${prefix}${i}`), putOp(keyOn(cluster, shard, `a${i}.`))],
@@ -142,7 +145,7 @@ describe.each([
     expect((await page()).items).toHaveLength(1);
   });
 
-  it.skipIf(shard === 0)('gives a retry the first result', async () => {
+  it('gives a retry the first result', async () => {
     const txn = {
       compare: [{ prefix, exists: false }],
       success: [putOp(`${prefix}k`), putOp(keyOn(cluster, shard, 'a'))],
