@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
 import { startFollower } from './support/follower.js';
 import { LocalCluster } from './support/local-cluster.js';
 import { PROGRAM } from './support/program.js';
@@ -24,7 +25,13 @@ it('keeps a watch, a lock and a backup running, and ends a watch once its token 
     return command;
   }
   const oldToken = cluster.access.token!;
-  const [before, after] = [cluster.connect(), cluster.connect({ token: NEW_TOKEN })];
+  const after = cluster.connect({ token: NEW_TOKEN });
+  // Each node reads the file at its own time.
+  async function expectOnAllNodes(token: string, status: number) {
+    const headers = { Authorization: `Bearer ${token}` };
+    for (const endpoint of cluster.endpoints)
+      await expect.poll(async () => (await rawRequest(endpoint, '/v1/kv/k', { headers })).status, WAIT).toBe(status);
+  }
   const watch = start('watch', 'app/');
   const lock = start('lock', 'job', '--', process.execPath, '-e', "console.log('running'); process.stdin.resume()");
   const follower = startFollower(join(cluster.dir, 'backup'), env, '--interval', '1s');
@@ -33,9 +40,9 @@ it('keeps a watch, a lock and a backup running, and ends a watch once its token 
   await follower.next();
 
   writeFileSync(file, `${oldToken}\n${NEW_TOKEN}\n`);
-  await expect.poll(() => after.get('k').catch(String), WAIT).toBeNull();
+  await expectOnAllNodes(NEW_TOKEN, 404);
   writeFileSync(file, `${NEW_TOKEN}\n`);
-  await expect.poll(() => before.get('k').catch(({ code }) => code), WAIT).toBe('unauthenticated');
+  await expectOnAllNodes(oldToken, 401);
 
   await after.put('app/k', 'rotated');
   await expect.poll(() => watch.output, WAIT).toContain('rotated');
