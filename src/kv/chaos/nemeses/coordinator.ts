@@ -9,9 +9,11 @@ import { moveLeader, owns, whenCanStop } from './aim.js';
 import type { Fault, FaultContext, Nemesis } from './nemesis.js';
 import { crash } from './power-cut.js';
 
-const CLIENTS = 16;
+const CLIENTS = 32;
 /** On slow links, the coordinator's last messages are still on their way when it dies, and are lost with it. */
 const LINK_DELAY_MS = 120;
+/** About as long as a commit. With shorter pauses, the clients form waves, between which no decision is open. */
+const MAX_PAUSE_MS = 6 * LINK_DELAY_MS;
 const RAMP_UP_MS = { min: 100, max: 400 } as const;
 const ACKNOWLEDGEMENT_LIMIT_MS = 4_000;
 /** The other workloads commit across shards too, with ranges, appends and leases. */
@@ -59,7 +61,7 @@ export async function duringCommits(
   let onAcknowledged = (): void => undefined;
   const clients = Array.from({ length: CLIENTS }, async () => {
     // The clients start at different times, so that their commits are in different steps.
-    while (await sleep(random.between(0, 2 * LINK_DELAY_MS)).then(() => isRunning))
+    while (await sleep(random.between(0, MAX_PAUSE_MS)).then(() => isRunning))
       if (await requests.commit(testbed.endpointOf(node))) onAcknowledged();
   });
   await sleep(random.between(RAMP_UP_MS.min, RAMP_UP_MS.max));
