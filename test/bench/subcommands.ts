@@ -19,6 +19,12 @@ export const SUBCOMMANDS: Readonly<Record<string, Subcommand>> = {
   },
   features: { module: 'features', about: 'batches, transactions, watches and the client', tiny: '--seconds 1' },
   rules: { module: 'rules', about: 'logs, quotas and comparisons of ranges', tiny: '--seconds 1 --rounds 1' },
+  operations: {
+    module: 'operations/main',
+    about: 'batches, imports, counts, lists, deletions, verification and leases',
+    tiny: '--keys 1000',
+  },
+  flood: { module: 'flood', about: 'overload by clients that never back off', tiny: '--clients 20 --seconds 1' },
   reads: { module: 'snapshot-reads', about: 'atomic list pages and read-only transactions', tiny: '--seconds 1' },
   redis: { module: 'redis', about: 'large collections and scripts', tiny: '--seconds 1 --rounds 1' },
   overhead: { module: 'overhead', about: 'TLS and tokens, or another build', tiny: '--seconds 1' },

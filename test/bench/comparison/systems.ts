@@ -12,7 +12,7 @@ import { CLIENTS, fill, randomKey, randomValue, uniformLoad } from '../support/w
 import { type Etcd, withEtcd } from './etcd.js';
 import { AWAITED_REPLICAS, withValkey } from './valkey.js';
 
-const GENERATOR = join(CHECKOUT, '.tmp/kvload');
+export const GENERATOR = join(CHECKOUT, '.tmp/kvload');
 const FILL_CLIENTS = 24;
 
 export interface Job {

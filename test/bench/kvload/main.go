@@ -48,6 +48,11 @@ func run() error {
 	if err != nil {
 		return err
 	}
+	if e, isEtcd := stores[0].(etcd); isEtcd && *operationName != "" {
+		took, err := e.operate()
+		fmt.Println(took.Seconds() * 1000)
+		return err
+	}
 	if *name == "fill" {
 		return fill(stores, *keys)
 	}

@@ -1,0 +1,58 @@
+/** `npm run bench -- flood`: overloads a small cluster, and measures how it recovers. Exits with 1 if it is harmed. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { QuorateClient } from '../../src/kv/client/index.js';
+import { readFlags, whole } from '../command-line.js';
+import { Flood } from '../e2e/support/flood.js';
+import { CHECKOUT } from './support/client-load.js';
+import { buildIn, withCluster } from './support/cluster.js';
+import { figure, MACHINE, print, seconds, stopwatch } from './support/output.js';
+
+const NORMAL = { clients: 32, valueBytes: 100, keys: 2_000, prefix: 'normal/' };
+const NORMAL_MS = 3_000;
+const STEP_MS = 500;
+
+const flags = readFlags(
+  { script: 'bench flood', about: 'Flood three nodes of 512 MiB with clients that never back off.' },
+  {
+    clients: { ...whole('concurrent clients'), default: '2000' },
+    kib: { ...whole('size of a value in KiB'), default: '100' },
+    keys: { ...whole('number of keys'), default: '2000' },
+    seconds: { ...whole('duration of the flood'), default: '20' },
+    checkout: { type: 'string', default: CHECKOUT, describe: 'the built checkout to measure' },
+  },
+);
+
+async function termsOf(client: QuorateClient): Promise<string> {
+  const { controller, shards } = await client.admin.cluster();
+  return [controller, ...shards].map(({ term }) => term).join(' ');
+}
+
+/** Returns the rate of ordinary requests in each step of time. */
+async function normalRates(endpoints: readonly string[]): Promise<number[]> {
+  const [startMs, load] = [performance.now(), new Flood({ ...NORMAL, endpoints })];
+  await sleep(NORMAL_MS);
+  await load.stop();
+  const steps = load.successesMs.map((timeMs) => Math.floor((timeMs - startMs) / STEP_MS));
+  return Array.from({ length: NORMAL_MS / STEP_MS }, (_, i) => (1_000 * steps.filter((s) => s === i).length) / STEP_MS);
+}
+
+console.log(MACHINE);
+await withCluster(
+  { shards: 3, config: { memory: '512MiB' }, ...buildIn(flags.checkout) },
+  async ({ endpoints }, client) => {
+    await normalRates(endpoints);
+    print('normal requests/s before', ...(await normalRates(endpoints)).map(figure));
+    const terms = await termsOf(client);
+    const { clients, keys } = flags;
+    const flood = new Flood({ endpoints, clients, keys, valueBytes: 1_024 * flags.kib, prefix: 'flood/' });
+    await sleep(1_000 * flags.seconds);
+    const elapsedMs = stopwatch();
+    await flood.stop();
+    print('last response after', seconds(elapsedMs()));
+    print('normal requests/s afterwards', ...(await normalRates(endpoints)).map(figure));
+    print('responses', ...[...flood.counts].sort().map(([kind, count]) => `${kind}: ${figure(count)}`));
+    const newTerms = await termsOf(client);
+    print('terms before and after', terms, newTerms);
+    if (newTerms !== terms || flood.counts.has('PUT 504')) process.exitCode = 1;
+  },
+);
