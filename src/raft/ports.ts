@@ -250,6 +250,8 @@ export interface EngineRange {
   readonly maxBytes?: number;
   /** The engine may return this instead of reading the rows' values, which are all the same or not needed. */
   readonly value?: Buffer;
+  /** Only this many leading bytes of each value are needed. A cache may omit the rest of a large value. */
+  readonly headBytes?: number | undefined;
   /** Start with the last row and descend. A snapshot must have been taken as `reversible`. */
   readonly reverse?: boolean | undefined;
 }
@@ -389,6 +391,9 @@ export interface RowPins {
   release(): void;
 }
 
+/** Whether rows are needed to apply the log, or for a query. Neither waits for the other's loads. Default: `query`. */
+export type RowUser = 'log' | 'query';
+
 /** Loads rows off the event loop, so that the synchronous reads that follow do not wait for the disk. */
 export interface RowLoader {
   /** True if the row is in the cache. Any other access may evict it. */
@@ -403,7 +408,7 @@ export interface RowLoader {
   unpin(): void;
   /** Starts loading a row into the cache. Best effort. */
   prefetch(key: Uint8Array): void;
-  newPins(): RowPins;
+  newPins(user?: RowUser): RowPins;
   /** Tells which rows may be so large that only a few should be loaded at once. By default, none is. */
   expectLarge(isLarge: (key: Uint8Array) => boolean): void;
 }

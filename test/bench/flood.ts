@@ -2,9 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { QuorateClient } from '../../src/kv/client/index.js';
 import { readFlags, whole } from '../command-line.js';
-import { Flood } from '../e2e/support/flood.js';
 import { CHECKOUT } from './support/client-load.js';
 import { buildIn, withCluster } from './support/cluster.js';
+import { Flood } from './support/flood.js';
 import { figure, MACHINE, print, seconds, stopwatch } from './support/output.js';
 
 const NORMAL = { clients: 32, valueBytes: 100, keys: 2_000, prefix: 'normal/' };

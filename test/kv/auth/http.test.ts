@@ -59,16 +59,16 @@ it('does not start a write whose token was revoked while it waited for room', as
   const put = () =>
     api.call('PUT', '/v1/kv/app/k', { body: Buffer.alloc(1_048_576), headers: { Authorization: `Bearer ${token}` } });
   api.kv.held = [];
-  const replies = Array.from({ length: 7 }, put);
+  const replies = Array.from({ length: 5 }, put);
   await vi.waitFor(
-    () => expect(api.connections.filter(({ bytesRead }) => bytesRead > 1_048_576)).toHaveLength(7),
+    () => expect(api.connections.filter(({ bytesRead }) => bytesRead > 1_048_576)).toHaveLength(5),
     20_000,
   );
-  await vi.waitFor(() => expect(api.kv.held).toHaveLength(5), 20_000);
+  await vi.waitFor(() => expect(api.kv.held).toHaveLength(3), 20_000);
   await api.revoke(token);
   for (const respond of api.kv.held) respond();
   expect((await Promise.all(replies)).filter(({ status }) => status === 401)).toHaveLength(2);
-  expect(api.kv.requests).toHaveLength(5);
+  expect(api.kv.requests).toHaveLength(3);
 });
 
 it('authenticates each pipelined request by itself, also after a half-close', async () => {

@@ -22,6 +22,21 @@ export const BYTES_PER_MS = 524_288;
 /** The most time charged for one reservation, which may be far larger than the memory that is really used. */
 const MAX_RESERVATION_MS = 4;
 
+/** However slow its requests are, a paced category may have this many, or this many bytes. Some may be waiting for a lock. */
+const MIN_PACED = { reservations: 3, bytes: 1_048_576 } as const;
+
+interface PoolOptions {
+  /** However slow a queue is, waiters for this many bytes may stay in it. Default: the pool's size. */
+  readonly minQueueBytes?: number;
+  /** The error for a reservation that does not fit. */
+  readonly rejection?: ApiError;
+  /**
+   * Limits a category to about what it has released within this time. By Little's law, its requests then take about this
+   * long, however fast the cluster is. While they take less, the limit is above what the category holds, and grows.
+   */
+  readonly paceMs?: number;
+}
+
 interface Waiter {
   readonly reservation: PoolReservation;
   readonly bytes: () => number;
@@ -37,6 +52,18 @@ class Category {
   capacity = Number.POSITIVE_INFINITY;
   windowStartMs = 0;
   grantsInWindow = 0;
+  reservations = 0;
+  /** An exponentially decaying sum, as of `#releasedAtMs`. */
+  #releasedBytes = 0;
+  #releasedAtMs = 0;
+
+  /** Adds `bytes` to what has been released, and returns how much that is within about the last `paceMs`. */
+  released(paceMs: number, bytes = 0): number {
+    const nowMs = performance.now();
+    this.#releasedBytes = this.#releasedBytes * Math.exp((this.#releasedAtMs - nowMs) / paceMs) + bytes;
+    this.#releasedAtMs = nowMs;
+    return this.#releasedBytes;
+  }
 }
 
 /** A client's part of a pool. */
@@ -158,6 +185,7 @@ export class BytePool {
   readonly counts = { refused: 0, evicted: 0 };
   readonly #minQueueBytes: number;
   readonly #rejection: ApiError;
+  readonly #paceMs: number | undefined;
   #bytes = 0;
   /** The shares that hold memory. */
   readonly #holding = new Set<Share>();
@@ -171,11 +199,11 @@ export class BytePool {
   #isServing = false;
   #sweeper: NodeJS.Timeout | null = null;
 
-  /**
-   * @param minQueueBytes however slow a queue is, waiters for this many bytes may stay in it
-   * @param rejection the error for a reservation that does not fit
-   */
-  constructor(limitBytes: number, minQueueBytes = limitBytes, rejection = OVERLOADS.memory) {
+  constructor(
+    limitBytes: number,
+    { minQueueBytes = limitBytes, rejection = OVERLOADS.memory, paceMs }: PoolOptions = {},
+  ) {
+    this.#paceMs = paceMs;
     this.#rejection = rejection;
     this.#minQueueBytes = minQueueBytes;
     this.limitBytes = limitBytes;
@@ -191,7 +219,10 @@ export class BytePool {
     const { claim } = reservation;
     const { share } = claim;
     const category = categoryOf(reservation);
+    if (reservation.bytes === 0) category.reservations++;
     reservation.bytes += extraBytes;
+    if (reservation.bytes === 0) category.reservations--;
+    if (extraBytes < 0 && this.#paceMs !== undefined) category.released(this.#paceMs, -extraBytes);
     category.bytes += extraBytes;
     claim.bytes += extraBytes;
     share.bytes += extraBytes;
@@ -266,8 +297,15 @@ export class BytePool {
     // With the extra bytes, the share may be at most 3 times the pool's free bytes. `roomBytes` is how far it can grow
     // under that rule. The category may be at most twice the room that then remains.
     const roomBytes = (3 * (freeBytes - this.#owedBytes) - share.bytes) / 4;
-    const categoryBytes = share.categories.get(reservation.category)?.bytes ?? 0;
-    return categoryBytes + extraBytes <= 2 * (roomBytes - extraBytes) && share.bytes + extraBytes <= share.limitBytes;
+    const category = share.categories.get(reservation.category);
+    const maxBytes = Math.min(2 * (roomBytes - extraBytes), this.#pacedBytes(category));
+    return (category?.bytes ?? 0) + extraBytes <= maxBytes && share.bytes + extraBytes <= share.limitBytes;
+  }
+
+  #pacedBytes(category: Category | undefined): number {
+    if (this.#paceMs === undefined || category === undefined || category.reservations < MIN_PACED.reservations)
+      return Number.POSITIVE_INFINITY;
+    return MIN_PACED.bytes + category.released(this.#paceMs);
   }
 
   /** A category's only reservation is exempt from the thresholds, so that every category makes progress. */

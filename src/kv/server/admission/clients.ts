@@ -12,6 +12,8 @@ const SWEEP_MS = 10_000;
  * but would queue in the logs ahead of other clients' writes, until replicas lag and leaders change.
  */
 const MAX_WORK = 32 * MIB;
+/** On a busy or slow cluster, even that is seconds of work. So it is also limited to what takes about this long. */
+const WORK_MS = 250;
 
 export class Client extends Share {
   readonly name: string;
@@ -109,9 +111,9 @@ export class Clients {
 
   /** @param limitBytes the size of the data pool. The other two pools together add a third of that. */
   constructor(limitBytes: number) {
-    this.#work = new BytePool(MAX_WORK, 3 * MAX_WORK, OVERLOADS.work);
+    this.#work = new BytePool(MAX_WORK, { minQueueBytes: 3 * MAX_WORK, rejection: OVERLOADS.work, paceMs: WORK_MS });
     this.pools = {
-      data: new BytePool(limitBytes, Math.min(limitBytes, 48 * MIB)),
+      data: new BytePool(limitBytes, { minQueueBytes: Math.min(limitBytes, 48 * MIB) }),
       admin: new BytePool(Math.max(MIB, limitBytes / 4)),
       anonymous: new BytePool(Math.max(MIB, limitBytes / 12)),
     };

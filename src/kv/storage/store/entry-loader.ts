@@ -54,7 +54,7 @@ export class EntryLoader {
     this.#rows = rows;
     this.#supportedLevel = supportedLevel;
     this.#sweeper = sweeper;
-    this.#pins = state.rows.loader?.newPins();
+    this.#pins = state.rows.loader?.newPins('log');
     this.#state = state;
   }
 

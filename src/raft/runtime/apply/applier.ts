@@ -32,6 +32,8 @@ export class Applier {
   /** The state whose machine is preparing for the next entry. A snapshot may replace it meanwhile. */
   #preparing: OpenState | null = null;
   #prefetchedIndex = 0;
+  /** The last entry that has been prefetched a second time. */
+  #refetchedIndex = 0;
   /** When the next entry began to wait for the engine. */
   #blockedMs: number | null = null;
   /** As of the last applied entry. */
@@ -70,6 +72,8 @@ export class Applier {
     if (first === undefined) return;
     // After a change of leader, the entries may replace others.
     this.#prefetchedIndex = Math.min(this.#prefetchedIndex, first.index - 1);
+    // These rows would be evicted before their use, and their loads would delay those that are needed first.
+    if (this.#queue.bytes > ROUND_BYTES) return;
     const { core } = this.#context;
     const next = Math.max(this.#prefetchedIndex, core.appliedIndex) + 1;
     if (next === first.index) this.#prefetch(entries);
@@ -86,6 +90,16 @@ export class Applier {
       this.#prefetchedIndex = entry.index;
       if (entry.kind === EntryKind.Command) this.#state.machine.prefetch?.(entry);
     }
+  }
+
+  /**
+   * Large rows push each other out of the cache within a second. If the entries then loaded theirs one at a time, a busy
+   * node would apply one entry in each turn of its event loop, and fall ever further behind.
+   */
+  #prefetchAgain(entries: readonly Entry[]): void {
+    if (entries[0]!.index <= this.#refetchedIndex) return;
+    this.#refetchedIndex = entries.at(-1)!.index;
+    for (const entry of entries.slice(1)) if (entry.kind === EntryKind.Command) this.#state.machine.prefetch?.(entry);
   }
 
   push(committed: readonly Entry[]): void {
@@ -129,6 +143,7 @@ export class Applier {
     let from = 0;
     while (from < entries.length && !rows.saturated && !this.#isWaiting) from = this.#applyRound(entries, from);
     if (from < entries.length) this.#queue.putBack(entries.slice(from));
+    if (this.#isWaiting) this.#prefetchAgain(entries.slice(from));
     if (!this.#queue.empty && !this.#isWaiting) this.#context.schedule();
     return true;
   }

@@ -4,9 +4,12 @@
  *
  * A load starts only for a row that is not in the write buffer, so the engine has its current value. A later write
  * updates the pinned row, and the loaded value is then discarded.
+ *
+ * Log entries and queries load their rows through separate queues. Behind a flood of reads, the replica would otherwise
+ * apply nothing for seconds, and count as lagging.
  */
 import { asBuffer } from '../../byte-reader.js';
-import type { EngineOp, RowLoader, RowPins, StateEngine } from '../../ports.js';
+import type { EngineOp, RowLoader, RowPins, RowUser, StateEngine } from '../../ports.js';
 import { nameOf } from '../../sorted-rows.js';
 import { asError, EngineReadError, isCorruption } from '../context/corruption.js';
 import { type LoadListener, LoadQueue } from './load-queue.js';
@@ -15,7 +18,8 @@ import type { RowCache } from './row-cache.js';
 const MAX_PREFETCHED_ROWS = 8_192;
 /** Bounds the pinned values. Any others are read again when needed, by then from the operating system's cache. */
 const MAX_PINNED_BYTES = 16 * 1024 * 1024;
-const LARGE_ROWS_AT_ONCE = 4;
+/** The log must load its rows faster than clients can write them, even while the event loop turns slowly. */
+const LARGE_ROWS_AT_ONCE = { log: 16, query: 4 } as const;
 /** Aborts a query. Shared, because capturing a stack costs more than the query. */
 const NOT_IN_MEMORY = new Error('a row is not in memory');
 
@@ -30,8 +34,19 @@ interface PinnedRow {
   /** The size of a value that was loaded but not kept. */
   droppedBytes: number;
   isPrefetched: boolean;
+  /** The row is in a queue of the log. If a query asked for it earlier, it is in both, and the first load counts. */
+  isForLog: boolean;
   /** Null unless the row is loading. */
   waiters: { resolve(): void; reject(error: Error): void }[] | null;
+}
+
+interface Queues {
+  readonly small: LoadQueue<PinnedRow>;
+  /**
+   * A narrow queue for rows that may be large. The other one shrinks its window only after it has seen a large row, by
+   * which time it could have requested 128 rows of 1 MiB.
+   */
+  readonly large: LoadQueue<PinnedRow>;
 }
 
 export class RowReader implements RowLoader {
@@ -39,12 +54,7 @@ export class RowReader implements RowLoader {
   readonly #cache: RowCache;
   readonly #scope: number;
   readonly #buffered: (name: string) => EngineOp | undefined;
-  readonly #loads: LoadQueue<PinnedRow>;
-  /**
-   * A narrow queue for rows that may be large. `#loads` shrinks its window only after it has seen a large row, by which
-   * time it could have requested 128 rows of 1 MiB.
-   */
-  readonly #largeLoads: LoadQueue<PinnedRow>;
+  readonly #queues: Readonly<Record<RowUser, Queues>>;
   #isLarge = (_key: Uint8Array): boolean => false;
   #pinned = new Map<string, PinnedRow>();
   #pinnedBytes = 0;
@@ -64,11 +74,15 @@ export class RowReader implements RowLoader {
     const listener: LoadListener<PinnedRow> = {
       loaded: (row, value) => this.#loaded(row, value),
       failed: (row, error) => {
+        if (row.waiters === null) return;
         for (const { reject } of this.#endLoad(row)) reject(asReadError(error));
       },
     };
-    this.#loads = new LoadQueue(engine, listener);
-    this.#largeLoads = new LoadQueue(engine, listener, LARGE_ROWS_AT_ONCE);
+    const newQueues = (user: RowUser): Queues => ({
+      small: new LoadQueue(engine, listener),
+      large: new LoadQueue(engine, listener, LARGE_ROWS_AT_ONCE[user]),
+    });
+    this.#queues = { log: newQueues('log'), query: newQueues('query') };
   }
 
   expectLarge(isLarge: (key: Uint8Array) => boolean): void {
@@ -136,17 +150,17 @@ export class RowReader implements RowLoader {
 
   prefetch(key: Uint8Array): void {
     if (this.isCached(key) || this.#pinned.size >= MAX_PREFETCHED_ROWS) return;
-    const row = this.#acquire(key);
+    const row = this.#acquire(key, 'log');
     row.isPrefetched = true;
     this.#release(row);
   }
 
-  newPins(): RowPins {
+  newPins(user: RowUser = 'query'): RowPins {
     const rows: PinnedRow[] = [];
     const add = (keys: readonly Uint8Array[]): Promise<void> | null => {
       const loads: Promise<void>[] = [];
       for (const key of keys) {
-        const row = this.#acquire(key);
+        const row = this.#acquire(key, user);
         rows.push(row);
         if (row.waiters !== null) loads.push(new Promise((resolve, reject) => row.waiters!.push({ resolve, reject })));
       }
@@ -178,14 +192,26 @@ export class RowReader implements RowLoader {
     return missing;
   }
 
-  #acquire(key: Uint8Array): PinnedRow {
+  #acquire(key: Uint8Array, user: RowUser): PinnedRow {
     const name = nameOf(key);
     let row = this.#pinned.get(name);
     if (row === undefined) {
       const value = this.#inMemory(key, name);
-      row = { key, name, value, pinCount: 0, loadedBytes: 0, droppedBytes: 0, isPrefetched: false, waiters: null };
+      row = {
+        key,
+        name,
+        value,
+        pinCount: 0,
+        loadedBytes: 0,
+        droppedBytes: 0,
+        isPrefetched: false,
+        isForLog: false,
+        waiters: null,
+      };
       this.#pinned.set(name, row);
-      if (value === undefined) this.#startLoad(row);
+      if (value === undefined) this.#startLoad(row, user);
+    } else if (user === 'log' && row.waiters !== null && !row.isForLog) {
+      this.#enqueue(row, user);
     }
     row.pinCount++;
     return row;
@@ -200,13 +226,19 @@ export class RowReader implements RowLoader {
     if (this.#pinned.size === 0) this.#pinned = new Map();
   }
 
-  #startLoad(row: PinnedRow): void {
+  #startLoad(row: PinnedRow, user: RowUser): void {
     row.pinCount++;
     row.waiters = [];
-    (this.#isLarge(row.key) ? this.#largeLoads : this.#loads).add(row);
+    this.#enqueue(row, user);
+  }
+
+  #enqueue(row: PinnedRow, user: RowUser): void {
+    row.isForLog = user === 'log';
+    this.#queues[user][this.#isLarge(row.key) ? 'large' : 'small'].add(row);
   }
 
   #loaded(row: PinnedRow, value: Buffer | null): void {
+    if (row.waiters === null) return;
     const wasWritten = row.value !== undefined;
     if (!wasWritten && this.#pinnedBytes < MAX_PINNED_BYTES) {
       row.value = value;

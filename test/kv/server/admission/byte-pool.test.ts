@@ -187,3 +187,28 @@ it('does not blame memory if a request has waited too long for its turn', async 
   await vi.advanceTimersByTimeAsync(1_000);
   expect([await isGranted, reservation.rejection.detail]).toEqual([false, expect.stringContaining('its turn')]);
 });
+
+/** Keeps 300 requests of 0.3 MiB going to a cluster that ends one per interval, and returns how long the last took. */
+async function durationAt(intervalMs: number): Promise<number> {
+  const share = new Clients(64 * MIB).of(ANONYMOUS, 'address', false).work;
+  const started: { claim: Claim; atMs: number }[] = [];
+  const send = () => {
+    const claim = new Claim(share);
+    claim.reservation('shard').whenReserved(0.3 * MIB, FOREVER, () => started.push({ claim, atMs: performance.now() }));
+  };
+  for (let i = 0; i < 300; i++) send();
+  let tookMs = 0;
+  for (let i = 0; i < 200; i++) {
+    await vi.advanceTimersByTimeAsync(intervalMs);
+    const { claim, atMs } = started.shift()!;
+    tookMs = performance.now() - atMs;
+    claim.release();
+    send();
+  }
+  return tookMs;
+}
+
+it('admits only the work that a slow cluster finishes within a second, and keeps a fast one busy', async () => {
+  expect(await durationAt(100)).toBeLessThan(1_000);
+  expect((await durationAt(2)) / 2).toBeGreaterThan(30);
+});

@@ -81,3 +81,12 @@ it('reports a failed load to its readers, and caches nothing', async () => {
   await expect(reader.newPins().add([A])).rejects.toSatisfy(isUnreadable);
   expect(reader.isCached(B)).toBe(false);
 });
+
+it('loads the rows of the log before those of earlier queries, also one that a query has asked for', async () => {
+  const { reader, getMany, finish } = open(0, Buffer.alloc(MIB));
+  reader.expectLarge(() => true);
+  const loads = [reader.newPins().add([...keys(100), A]), reader.newPins('log').add([A, B])];
+  const callsAtLog = loads[1]!.then(() => getMany.mock.calls.length);
+  await Promise.all([...loads, finish()]);
+  expect(await callsAtLog).toBeLessThan(5);
+});

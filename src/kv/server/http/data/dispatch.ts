@@ -109,7 +109,8 @@ export function accept(
     pausedMs: 0,
   };
   const { idempotencyScope } = caller;
-  const head = { target, query: query.value, headers, context, valueBytes, idempotencyScope };
+  const minTimeoutMs = timeout.value / 2;
+  const head = { target, query: query.value, headers, context, valueBytes, idempotencyScope, minTimeoutMs };
   if (typeof route.body === 'object') return { ok: true, route, caller, head, input: undefined };
   const input = route.parse(head, undefined);
   if (!input.ok) return input;
@@ -138,7 +139,7 @@ export function dispatch(
   const requirements = route.permission(input.value);
   const denial = caller.check(requirements);
   if (denial !== null) return respond(rejectionResponse(denial, kv.epoch()));
-  const { context, valueBytes } = request.head;
+  const { context, valueBytes, minTimeoutMs } = request.head;
   const cancellation = new Cancellation(caller, requirements, isClientGone);
   context.isCancelled = cancellation.isCancelled;
   const respondWithSession = (response: HttpResponse): void => {
@@ -151,7 +152,7 @@ export function dispatch(
     if (sessionToken) response.headers.push('X-Quorate-Session', sessionToken);
     respond(stream ? { ...response, stream: guardStream(stream, caller, requirements, route.streamError) } : response);
   };
-  const call = { caller, context, value: body, valueBytes, respond: respondWithSession };
+  const call = { caller, context, value: body, valueBytes, minTimeoutMs, respond: respondWithSession };
   const work = route.operations === undefined ? 0 : workOf(route.operations(input.value), body.length);
   const running =
     work > UNCOUNTED_BYTES ? runInTurn(kv, route, input.value, call, work) : route.run(kv, input.value, call);

@@ -58,7 +58,7 @@ export class DataListener {
       isJson: route.body !== 'value',
       claim: claimOf(call.req),
       category: () => (route.body === 'value' ? categoryOf(this.#kv, route, input) : route.name),
-      maxWaitMs: head.context.timeoutMs / 2,
+      maxWaitMs: head.context.timeoutMs - head.minTimeoutMs,
     };
     readBody(call.req, declaredBytes, options, (result) => {
       if (result.kind === 'whole') {

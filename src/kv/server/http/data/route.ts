@@ -25,9 +25,11 @@ export interface RequestHead {
   readonly valueBytes: number;
   /** See `Caller`. */
   readonly idempotencyScope: string;
+  /** The part of the timeout that waits for room must leave, so that a write which starts also has time to end. */
+  readonly minTimeoutMs: number;
 }
 
-export interface RouteCall {
+export interface RouteCall extends Pick<RequestHead, 'minTimeoutMs'> {
   readonly caller: Caller;
   readonly context: RequestContext;
   /** The request body if the route declares `body: 'value'`. The route may keep it. */

@@ -13,11 +13,11 @@ const CANCELLED: ApiError = { code: 'unavailable', detail: 'the request was canc
 export async function waitForRoom(
   reservation: Reservation,
   bytes: Size,
-  { caller, context }: RouteCall,
+  { caller, context, minTimeoutMs }: RouteCall,
   requirements: readonly Requirement[],
 ): Promise<ApiError | null> {
   const startMs = performance.now();
-  if (!(await reservation.reserve(bytes, context.timeoutMs / 2))) return reservation.rejection;
+  if (!(await reservation.reserve(bytes, context.timeoutMs - minTimeoutMs))) return reservation.rejection;
   context.timeoutMs = Math.max(1, context.timeoutMs - Math.floor(performance.now() - startMs));
   return caller.check(requirements)?.error ?? (context.isCancelled?.() ? CANCELLED : null);
 }
