@@ -189,7 +189,10 @@ export interface ListOptions extends CountOptions {
   readonly reverse?: boolean | undefined;
   /** The most keys to return in total, at least 1. Default: all. */
   readonly limit?: number | undefined;
-  /** The most keys per request, from 1 to 1,000. Default: `limit` up to 1,000, or 100 without one. */
+  /**
+   * The most keys per request, from 1 to 1,000. Default: `limit` up to 1,000, or 100 without one. `list()` and
+   * `listJson()` take 1,000 after the first page.
+   */
   readonly pageSize?: number | undefined;
   readonly keysOnly?: boolean | undefined;
   /** Continue after the page that returned this cursor. Null starts at the first page. */

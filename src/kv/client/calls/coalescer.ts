@@ -58,10 +58,10 @@ type Request = Map<string, Waiting[]>;
  */
 function requestsFor(batch: readonly Waiting[]): Request[] {
   const requests: Request[] = [];
-  for (const waiting of batch) {
-    const { path, query, safety, isUnordered, headers } = waiting.call;
+  for (const [i, waiting] of batch.entries()) {
+    const { path, query, safety, isUnordered } = waiting.call;
     // The query of a read holds the encoding of its key.
-    const key = safety === 'read' ? `${path}?${query}` : isUnordered ? `${path} ${headers?.['Idempotency-Key']}` : path;
+    const key = safety === 'read' ? `${path}?${query}` : isUnordered ? `${path} ${i}` : path;
     let request = requests.find((each) => safety === 'read' || !each.has(key));
     if (request === undefined) {
       request = new Map();
@@ -124,7 +124,7 @@ export class Coalescer {
     // Calls share a queue only if they can share a request, which has one token, timeout, sampling decision and parent span.
     // Reads are kept apart from writes, so that they do not wait for a disk sync.
     const parent = trace?.isSampled ? trace.headers.traceparent : trace?.isSampled;
-    const name = `${cluster} ${shard} ${waiting.call.safety} ${nominalMs} ${parent} ${authorization}`;
+    const name = `${cluster} ${shard} ${waiting.call.safety} ${Math.round(nominalMs)} ${parent} ${authorization}`;
     const queue = this.#queues.get(name) ?? { name, waiting: [], inFlight: 0, roundTripMs: 0, timer: null };
     this.#queues.set(name, queue);
     const length = queue.waiting.push(waiting);
@@ -207,9 +207,9 @@ export class Coalescer {
     const all = operations.flat();
     if (all.length === 1) return this.#sendAlone(all[0]!);
     const timeoutMs = Math.min(...all.map((waiting) => this.#remainingMs(waiting)));
-    const { cluster, authorization, trace } = all[0]!.plan;
+    const { cluster, authorization, connectMs, trace } = all[0]!.plan;
     const { signal, unsubscribe } = whenAllAborted(all);
-    const times = { timeoutMs, nominalMs: timeoutMs, connectMs: timeoutMs };
+    const times = { timeoutMs, nominalMs: timeoutMs, connectMs: Math.min(connectMs, timeoutMs) };
     const plan = { avoid: null, cluster, authorization, ...times, trace, signal };
     const attempt = await this.#dispatcher.attempt(batchCall(operations.map(([first]) => first!.call)), plan);
     unsubscribe();

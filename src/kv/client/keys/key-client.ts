@@ -198,7 +198,8 @@ export class KeyClient implements Record<Exclude<OpName, 'append'>, unknown> {
    * @example for await (const { key } of client.list({ prefix: 'users/', limit: 20 })) console.log(key.toString());
    */
   list(options: ListOptions = {}): AsyncGenerator<ListedKey, void, void> {
-    return flatten(this.listPages(options));
+    checkListOptions(options);
+    return flatten(fetchPages(this.#context, options, true));
   }
 
   /**
@@ -207,7 +208,8 @@ export class KeyClient implements Record<Exclude<OpName, 'append'>, unknown> {
    * @example for await (const { value } of client.listJson<User>({ prefix: 'users/' })) console.log(value.name);
    */
   listJson<T = unknown>(options: ListJsonOptions<T> = {}): AsyncGenerator<ListedKey<T>, void, void> {
-    return flatten(this.listPagesJson(options));
+    checkListOptions(options, LIST_JSON_OPTIONS);
+    return flatten(decodePages(fetchPages(this.#context, options, true), options));
   }
 
   /** Like `listPages()`, but parses the values as `listJson()` does. */

@@ -220,11 +220,9 @@ export function writeCall(context: ClientContext, operation: Operation, options:
   const path = pathOf(key, query);
   const slot = slotOfKey(key);
   const bound = ifMatch !== undefined && ifMatch !== '*';
-  if (idempotencyKey === undefined) {
-    // Only a revision makes a retry safe: "exists" and "does not exist" can become true again.
-    return { method, path, query, headers, body: value, slot, lease, bound, safety: bound ? 'guarded' : 'once' };
-  }
-  headers['Idempotency-Key'] = idempotencyKey;
+  if (idempotencyKey !== undefined) headers['Idempotency-Key'] = idempotencyKey;
+  // Without a key, only a revision makes a retry safe: "exists" and "does not exist" can become true again.
+  const safety = idempotencyKey !== undefined ? 'keyed' : bound ? 'guarded' : 'once';
   const guards = { if_match: ifMatch, if_none_match: ifNoneMatch, idempotency_key: idempotencyKey };
   // A put with a lease is a transaction that waits for others of that lease, and would hold up a whole batch.
   const toOp = lease === undefined ? () => Object.assign(operationJson(operation), guards) : undefined;
@@ -237,7 +235,7 @@ export function writeCall(context: ClientContext, operation: Operation, options:
     slot,
     lease,
     bound,
-    safety: 'keyed',
+    safety,
     toOp,
     isUnordered: op === 'append' || isBounded(operation),
   };

@@ -104,13 +104,19 @@ export async function count(context: ClientContext, options: CountOptions & Prog
   return total;
 }
 
+/**
+ * @param mayGrow true if the caller does not see the pages. Without a `pageSize`, the first page is then small, in case
+ *   the caller stops early, and the others are as large as possible, which costs a quarter as much per key.
+ */
 export async function* fetchPages(
   context: ClientContext,
   options: ListOptions,
+  mayGrow = false,
 ): AsyncGenerator<readonly ListedKey[], void, void> {
-  let { cursor, limit } = options;
+  let { cursor, limit, pageSize } = options;
   do {
-    const page = await fetchPage(context, { ...options, cursor, limit });
+    const page = await fetchPage(context, { ...options, cursor, limit, pageSize });
+    if (mayGrow) pageSize ??= MAX_PAGE_SIZE;
     const { moved } = context.identity;
     const items = page.items.slice(0, limit);
     if (limit !== undefined) limit -= items.length;
