@@ -7,56 +7,29 @@ type Column = string | { readonly title: string; readonly right: true };
 /** A right-aligned column. */
 export const numeric = (title: string): Column => ({ title, right: true });
 
-const NO_BORDERS = {
-  top: '',
-  'top-mid': '',
-  'top-left': '',
-  'top-right': '',
-  bottom: '',
-  'bottom-mid': '',
-  'bottom-left': '',
-  'bottom-right': '',
-  left: '',
-  'left-mid': '',
-  mid: '',
-  'mid-mid': '',
-  right: '',
-  'right-mid': '',
-  middle: '  ',
-};
+const PRINTABLE_ASCII = /^[ -~]*$/;
 
-/** cli-table3 takes quadratic time in the number of rows, so large tables are rendered in chunks. */
-const ROWS_PER_CHUNK = 100;
-
+/** Each row takes one line. */
 export async function renderTable(
   colors: Colors,
   columns: readonly Column[],
   rows: readonly (readonly string[])[],
 ): Promise<string> {
-  const { default: Table } = await import('cli-table3');
-  const { default: widthOf } = await import('string-width');
-  const titles = columns.map((column) => (typeof column === 'string' ? column : column.title));
-  const colWidths = titles.map((title, i) =>
-    rows.reduce((max, row) => Math.max(max, widthOf(row[i] ?? '')), widthOf(title)),
-  );
-  const render = (head: string[], part: readonly (readonly string[])[]): string => {
-    const table = new Table({
-      head,
-      colWidths,
-      chars: NO_BORDERS,
-      colAligns: columns.map((column) => (typeof column === 'string' ? 'left' : 'right')),
-      style: { head: [], border: [], 'padding-left': 0, 'padding-right': 0 },
+  const { default: stringWidth } = await import('string-width');
+  // The library takes microseconds for each cell, which is most of the time of a long list.
+  const widthOf = (cell: string): number => (PRINTABLE_ASCII.test(cell) ? cell.length : stringWidth(cell));
+  const all = [columns.map((column) => colors.bold(typeof column === 'string' ? column : column.title)), ...rows];
+  const padded = columns.map((column, i) => {
+    const cells = all.map((row) => row[i] ?? '');
+    const isLeft = typeof column === 'string';
+    if (isLeft && i === columns.length - 1) return cells;
+    const widths = cells.map(widthOf);
+    const max = widths.reduce((a, b) => Math.max(a, b));
+    return cells.map((cell, row) => {
+      const padding = ' '.repeat(max - widths[row]!);
+      return isLeft ? cell + padding : padding + cell;
     });
-    for (const row of part) table.push([...row]);
-    return table.toString();
-  };
-  const parts = [render(titles.map(colors.bold), rows.slice(0, ROWS_PER_CHUNK))];
-  for (let from = ROWS_PER_CHUNK; from < rows.length; from += ROWS_PER_CHUNK) {
-    parts.push(render([], rows.slice(from, from + ROWS_PER_CHUNK)));
-  }
-  return parts
-    .join('\n')
-    .split('\n')
-    .map((line) => line.trimEnd())
-    .join('\n');
+  });
+  const lines = all.map((_, row) => padded.map((cells) => cells[row]).join('  '));
+  return lines.map((line) => line.trimEnd()).join('\n');
 }
