@@ -324,5 +324,10 @@ export function encodeCollection(name: Bytes, collection: Collection): Bytes {
   return collection.encoded;
 }
 
-/** Call when a collection changes or is renamed. The cache must not have it at an old size, or under two names. */
-export const forgetCollection = (name: Bytes): void => void decoded.delete(name);
+/**
+ * Call when a value changes or is renamed. The cache must not have a collection at an old size, or under two names. It
+ * keeps any other collection of that name: a command's first run lacks the stored value, and changes an empty one.
+ */
+export function forgetCollection(name: Bytes, value: Collection | Bytes | null): void {
+  if (decoded.peek(name) === value) decoded.delete(name);
+}

@@ -265,7 +265,7 @@ export class Workspace {
     const source = this.#read(from);
     const { contentType, deadline } = source;
     const value = this.#valueOf(source);
-    forgetCollection(source.name);
+    forgetCollection(source.name, value);
     const target = this.#stateOf(nameOf(this.database, to));
     this.delete(from);
     this.#write(target, value, contentType);
@@ -383,7 +383,7 @@ export class Workspace {
   }
 
   #writeCollection(state: KeyState, collection: Collection): void {
-    forgetCollection(state.name);
+    forgetCollection(state.name, collection);
     if (collection.size === 0) this.#write(state, null, '');
     else this.#write(state, collection, COLLECTION_CONTENT_TYPES[collection.type]);
   }

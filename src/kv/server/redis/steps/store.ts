@@ -57,6 +57,8 @@ const MAX_CACHED_BYTES = 16 * 1_048_576;
 const NEARLY_FULL = 0.8;
 const LONG_NAMES = `too much data: the limit for the keys of one atomic step that writes is ${MAX_WRITTEN_NAME_BYTES} bytes`;
 
+type Cached = Pick<Stored, 'value' | 'bytes' | 'revision'>;
+
 /** The state of some keys at one instant. */
 export interface KeysRead {
   readonly keys: Snapshot['keys'];
@@ -142,7 +144,7 @@ export class Store {
    * Large hashes, sets, lists and sorted sets, by name. The cache needs no invalidation: every read still goes to the
    * shard, which omits the value if the key still has the cached revision.
    */
-  readonly #cache = new LRUCache<Bytes, Stored>({ maxSize: MAX_CACHED_BYTES, sizeCalculation: ({ bytes }) => bytes });
+  readonly #cache = new LRUCache<Bytes, Cached>({ maxSize: MAX_CACHED_BYTES, sizeCalculation: ({ bytes }) => bytes });
   /** Each client's latest wide write, until it has ended. The client's next wide write waits for it. */
   readonly #wideWrites = new Map<string, Promise<unknown>>();
   #writes = 0;
@@ -178,7 +180,7 @@ export class Store {
     const read = { keys: new Map<Bytes, Stored | null>(), bytes: 0, cachedBytes: 0 };
     // The cached entries whose revisions were sent to the shards. The cache may evict an entry before the response
     // arrives, and the response may omit the value, so the entries are kept here.
-    const offered = new Map<Bytes, Stored>();
+    const offered = new Map<Bytes, Cached>();
     const knownRevision = (name: Bytes): number => {
       if (!needsValue(name)) return ANY_REVISION;
       const cached = this.#cache.get(name);
@@ -214,7 +216,7 @@ export class Store {
   }
 
   /** Converts the outcome of a get, takes an omitted value from `cached`, and caches a large collection. */
-  #storedOf(name: Bytes, outcome: KvOutcome, cached: Stored | undefined): Stored | null {
+  #storedOf(name: Bytes, outcome: KvOutcome, cached: Cached | undefined): Stored | null {
     if (outcome.kind !== 'found') return null;
     const { contentType, revision, omittedBytes, expiresAtMs = null } = outcome;
     const isHit = cached?.revision === revision;
@@ -279,9 +281,17 @@ export class Store {
       const condition = conditionOf(compare[0]?.revision);
       const result = await this.#execute(requestOf(writes[0]!, condition, idempotency), context);
       if (!result.ok) return result;
-      const { kind } = result.value[0]!;
+      const outcome = result.value[0]!;
+      if (outcome.kind === 'stored') this.#keepWritten(writes[0]!, outcome.revision);
+      const { kind } = outcome;
       return ok(kind !== 'precondition_failed' && (kind !== 'missing' || condition === UNCONDITIONAL));
     });
+  }
+
+  /** Caches a large collection that this node has written, so that its next command need not fetch it. */
+  #keepWritten(write: Write, revision: number): void {
+    if (write.kind === 'put' && typeOf(write) !== null && write.value.length >= MIN_CACHED_BYTES)
+      this.#cache.set(write.name, { value: write.value, bytes: write.value.length, revision });
   }
 
   /**
