@@ -12,7 +12,7 @@
 
 import { crc32cOf } from '../../../crc.js';
 import type { KvRecord } from '../data/keys.js';
-import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE } from './content-type.js';
+import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE, MAX_CONTENT_TYPE_BYTES } from './content-type.js';
 import { CorruptStateError } from './corrupt-state-error.js';
 import { hashPair } from './digest.js';
 
@@ -26,6 +26,8 @@ const VERSION_AT = 24;
 const EXPIRES_AT = 32;
 const TEXT_AT = 40;
 const RECORD_SEED = 0x51ab0de5;
+/** The longest header, with a content type and a lease. */
+export const MAX_HEAD_BYTES = TEXT_AT + 2 + MAX_CONTENT_TYPE_BYTES + 1 + 255;
 
 type RecordFields = Omit<KvRecord, 'value'> & { readonly slot: number };
 
@@ -72,22 +74,27 @@ function headCrc(key: Uint8Array, row: Buffer, valueAt: number): number {
   return crc32cOf(row, VALUE_CRC_AT, valueAt, start);
 }
 
-/** Returns the value's offset, or -1 if the row's lengths are inconsistent. */
 function valueStart(row: Buffer): number {
-  if (row.length < (row[1] === EXPLICIT_TYPE ? TEXT_AT + 2 : TEXT_AT)) return -1;
-  let at = textEnd(row);
-  if (row[0] === LEASED_FORMAT) at += 1 + (row[at] ?? 0);
-  return at + row.readUInt32LE(VALUE_LENGTH_AT) === row.length ? at : -1;
+  const at = textEnd(row);
+  return row[0] === LEASED_FORMAT ? at + 1 + (row[at] ?? 0) : at;
 }
+
+/** The size of the whole row, of which `row` need only have the header. */
+export const storedBytesOf = (row: Buffer): number => valueStart(row) + row.readUInt32LE(VALUE_LENGTH_AT);
 
 const textEnd = (row: Buffer): number => (row[1] === EXPLICIT_TYPE ? TEXT_AT + 2 + row.readUInt16LE(TEXT_AT) : TEXT_AT);
 
-/** Describes the corruption in a record's header, or returns null if it is intact. */
-export function headFault(key: Uint8Array, row: Buffer): string | null {
+/**
+ * Describes the corruption in a record's header, or returns null if it is intact.
+ * @param cutBytes the length of a row whose end was not read
+ */
+export function headFault(key: Uint8Array, row: Buffer, cutBytes?: number): string | null {
   if (row.length > 0 && row[0] !== FORMAT && row[0] !== LEASED_FORMAT) return `unknown record format ${row[0]}`;
-  const at = valueStart(row);
-  if (at === -1) return 'record lengths do not add up';
-  if (row.readUInt32LE(HEAD_CRC_AT) !== headCrc(key, row, at)) return 'checksum of the record head does not match';
+  const hasLengths = row.length >= (row[1] === EXPLICIT_TYPE ? TEXT_AT + 2 : TEXT_AT);
+  if (!hasLengths || (storedBytesOf(row) !== row.length && row.length !== cutBytes))
+    return 'record lengths do not add up';
+  if (row.readUInt32LE(HEAD_CRC_AT) !== headCrc(key, row, valueStart(row)))
+    return 'checksum of the record head does not match';
   return null;
 }
 

@@ -221,9 +221,11 @@ export class AppliedState implements ViewableRows {
     const snapshot = snapshotWith(this.#unwritten(range), this.engine.snapshot(range.reverse));
     if (!fillsCache) return snapshot;
     const fill = this.#ranges.beginFill(range);
+    const gapEnd = range.reverse ? null : this.#ranges.endOfGap(range.gte);
     return {
       async range(part) {
-        const rows = await snapshot.range(part);
+        const isInGap = gapEnd !== null && gapEnd.compare(part.gte) > 0 && gapEnd.compare(part.lt) < 0;
+        const rows = await snapshot.range(isInGap ? { ...part, gte: gapEnd } : part);
         fill.add(part, rows);
         return rows;
       },

@@ -11,7 +11,7 @@ import { compareBytes } from '../../byte-reader.js';
 import type { EngineRange, EngineRow } from '../../ports.js';
 import { isLastPage, nameOf } from '../../sorted-rows.js';
 
-/** A write copies the whole block of its row, so blocks are small. A range with a larger row is not cached. */
+/** A write copies the whole block of its row, so blocks are small. Of a larger row, only the head is cached. */
 const BLOCK_BYTES = 8 * 1024;
 const BLOCK_OVERHEAD_BYTES = 512;
 /**
@@ -31,8 +31,10 @@ const MAX_CONCURRENT_WRITES = 1_024;
 /** Keys are Latin-1 strings here, which compare in byte order. */
 interface Block {
   readonly from: string;
-  readonly to: string;
+  to: string;
   readonly owner: RangeCache;
+  /** The length to which large values are cut. Infinite if all rows are whole. */
+  readonly headBytes: number;
   data: Buffer;
   /** The offset of each row, and then the end of the last. */
   offsets: number[];
@@ -42,6 +44,8 @@ interface Block {
 
 const sizeOf = ({ from, to, data, offsets }: Block): number =>
   BLOCK_OVERHEAD_BYTES + from.length + to.length + data.length + 8 * offsets.length;
+
+const isLarge = (key: Uint8Array, value: Uint8Array): boolean => key.length + value.length > BLOCK_BYTES;
 
 /** The memory that the range caches of a node share. Evicts in order of age, with a second chance (CLOCK). */
 export class BlockPool {
@@ -94,7 +98,8 @@ export class RangeCache {
   }
 
   /** Returns null unless the cache has everything that the range and its limits ask for. */
-  read({ gte, lt, limit = Infinity, maxBytes = Infinity, reverse = false }: EngineRange): EngineRow[] | null {
+  read(range: EngineRange): EngineRow[] | null {
+    const { gte, lt, limit = Infinity, maxBytes = Infinity, headBytes = Infinity, reverse = false } = range;
     const [from, to] = [nameOf(gte), nameOf(lt)];
     const rows: EngineRow[] = [];
     let bytes = 0;
@@ -103,6 +108,7 @@ export class RangeCache {
       const block = this.#blocks[at];
       if (block === undefined || (reverse ? block.from >= reached || block.to < reached : block.from > reached))
         return null;
+      if (block.headBytes < headBytes) return null;
       block.wasRead = true;
       block.writesSinceRead = 0;
       const first = block.from < from ? firstRowFrom(block, gte) : 0;
@@ -119,6 +125,13 @@ export class RangeCache {
     return rows;
   }
 
+  /** Returns the end of a cached interval without rows that begins at `key`, or null if there is none. */
+  endOfGap(key: Uint8Array): Buffer | null {
+    const name = nameOf(key);
+    const block = this.#blocks[this.#firstWhere(({ to }) => to > name)];
+    return block?.data.length === 0 && block.from <= name ? Buffer.from(block.to, 'latin1') : null;
+  }
+
   /**
    * Call at the instant of a snapshot. `add` takes each part of `range` that was read from it, with its rows. `end`
    * must follow.
@@ -130,12 +143,15 @@ export class RangeCache {
       add: (part, rows) => {
         if (!this.#fills.includes(fill) || fill.written.length >= MAX_CONCURRENT_WRITES) return;
         if (!this.#pool.admits()) return;
-        if (rows.some(({ key, value }) => key.length + value.length > BLOCK_BYTES)) return;
+        const headBytes = rows.some(({ key, value }) => isLarge(key, value)) ? part.headBytes : Infinity;
+        if (headBytes === undefined) return;
         const last = isLastPage(rows, part) ? null : nameOf(rows.at(-1)!.key);
         const from = last !== null && part.reverse ? last : nameOf(part.gte);
         const to = last !== null && !part.reverse ? `${last}\0` : nameOf(part.lt);
         if (from >= to || fill.written.some((name) => name >= from && name < to)) return;
-        this.#insert(from, to, part.reverse ? rows.toReversed() : rows);
+        const kept =
+          headBytes === Infinity ? rows : rows.map(({ key, value }) => ({ key, value: value.subarray(0, headBytes) }));
+        this.#insert(from, to, part.reverse ? kept.toReversed() : kept, headBytes);
       },
       end: () => {
         this.#fills = this.#fills.filter((other) => other !== fill);
@@ -144,7 +160,7 @@ export class RangeCache {
   }
 
   /** Replaces the blocks within `[from, to)`, and keeps those that reach beyond it. */
-  #insert(start: string, end: string, rows: readonly EngineRow[]): void {
+  #insert(start: string, end: string, rows: readonly EngineRow[], headBytes: number): void {
     let [from, to] = [start, end];
     let at = this.#firstWhere((block) => block.to > from);
     if (at < this.#blocks.length && this.#blocks[at]!.from < from) from = this.#blocks[at++]!.to;
@@ -162,6 +178,7 @@ export class RangeCache {
         from,
         to: upTo,
         owner: this,
+        headBytes,
         ...pack(wanted.slice(first, next)),
         writesSinceRead: 0,
         wasRead: false,
@@ -174,7 +191,7 @@ export class RangeCache {
   }
 
   /** Must be called for every write. `name` is the result of `nameOf`. */
-  written(key: Uint8Array, name: string, value: Uint8Array | null): void {
+  written(key: Uint8Array, name: string, whole: Uint8Array | null): void {
     for (const { from, to, written } of this.#fills) {
       if (name >= from && name < to && written.length < MAX_CONCURRENT_WRITES) written.push(name);
     }
@@ -182,12 +199,27 @@ export class RangeCache {
     if (blocks.length === 0 || name >= blocks[blocks.length - 1]!.to) return;
     const block = blocks[this.#firstWhere(({ to }) => to > name)]!;
     if (name < block.from) return;
+    const value = whole !== null && whole.length > block.headBytes ? whole.subarray(0, block.headBytes) : whole;
     const isTooLarge = block.data.length + (value?.length ?? 0) > 2 * BLOCK_BYTES;
-    if (isTooLarge || ++block.writesSinceRead > MAX_WRITES_PER_READ) return this.drop(block);
+    if (isTooLarge || ++block.writesSinceRead > MAX_WRITES_PER_READ)
+      return value === null ? this.#keepGap(block) : this.drop(block);
     this.#pool.delete(block);
     Object.assign(block, withRow(block, key, value));
     this.#pool.add(block);
     this.#pool.evict();
+  }
+
+  /**
+   * Drops a block whose rows are being deleted, except for the interval before its first row. Whoever deletes the first
+   * keys of a range again and again would otherwise make the engine step over all earlier deletions for each read.
+   */
+  #keepGap(block: Block): void {
+    if (block.data.length === 0) return;
+    const to = nameOf(rowAt(block, 0).key);
+    if (to === block.from) return this.drop(block);
+    this.#pool.delete(block);
+    Object.assign(block, { to, ...pack([]) });
+    this.#pool.add(block);
   }
 
   drop(block: Block): void {

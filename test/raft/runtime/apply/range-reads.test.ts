@@ -1,5 +1,5 @@
 /** Compares ranges read from the write buffer, the range cache and the engine with a model. */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { type EngineRange, type EngineRow, index, term } from '../../../../src/raft/index.js';
 import { type AppliedMeta, AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
@@ -73,6 +73,53 @@ describe('a range of the applied state', () => {
     expect(state.cachedRange(range)).toHaveLength(1);
     for (let i = 0; i < 20; i++) state.put(key(2), Buffer.from('b'));
     expect(state.cachedRange(range)).toBeNull();
+  });
+
+  async function setUpRows(values: Buffer[]) {
+    const { scheduler, state } = await setUp(1, 1_000_000);
+    for (const [i, value] of values.entries()) state.put(key(i), value);
+    async function read(range: EngineRange) {
+      state.endRound(metaAt(1));
+      await scheduler.runFor(100);
+      const snapshot = state.snapshotRange(range, true);
+      const rows = snapshot.range(range).finally(() => snapshot.close());
+      await scheduler.runFor(100);
+      return rows;
+    }
+    return { state, read };
+  }
+
+  it('caches the heads of large rows, for the reads that need no more', async () => {
+    const { state, read } = await setUpRows([Buffer.alloc(50_000, 'a'), Buffer.from('b')]);
+    const whole = { gte: key(0), lt: key(10) };
+    await read({ ...whole, headBytes: 3 });
+    state.put(key(2), Buffer.alloc(50_000, 'c'));
+    expect(state.cachedRange({ ...whole, headBytes: 3 })?.map(({ value }) => `${value}`)).toEqual(['aaa', 'b', 'ccc']);
+    expect([state.cachedRange(whole), state.cachedRange({ ...whole, headBytes: 4 })]).toEqual([null, null]);
+    expect((await read(whole)).map(({ value }) => value.length)).toEqual([50_000, 1, 50_000]);
+  });
+
+  it('does not make the engine step over the same deletions again, but finds a row that returns', async () => {
+    const { state, read } = await setUpRows(Array(100).fill(Buffer.from('v')));
+    const first = { gte: key(0), lt: key(100), limit: 20 };
+    const starts: Uint8Array[] = [];
+    const takeSnapshot = state.engine.snapshot.bind(state.engine);
+    vi.spyOn(state.engine, 'snapshot').mockImplementation(() => {
+      const snapshot = takeSnapshot();
+      const range = (part: EngineRange) => {
+        starts.push(part.gte);
+        return snapshot.range(part);
+      };
+      return { range, close: () => snapshot.close() };
+    });
+    for (let from = 0; from < 80; from += 20) {
+      const rows = await read(first);
+      expect(rows[0]?.key).toEqual(key(from));
+      for (const row of rows) state.delete(row.key);
+    }
+    expect(key(40).compare(starts.at(-1)!)).toBeLessThan(0);
+    state.put(key(5), Buffer.from('v'));
+    expect((await read(first))[0]?.key).toEqual(key(5));
   });
 });
 

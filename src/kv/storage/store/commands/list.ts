@@ -17,7 +17,14 @@ import { boundBefore } from '../../../api/data/key-range.js';
 import type { ListItem } from '../../../api/data/keys.js';
 import { RESERVED_START } from '../../../api/data/reserved-keys.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
-import { decodeRecord, headFault, slotOf, valueFault } from '../../../api/format/record-codec.js';
+import {
+  decodeRecord,
+  headFault,
+  MAX_HEAD_BYTES,
+  slotOf,
+  storedBytesOf,
+  valueFault,
+} from '../../../api/format/record-codec.js';
 import { keyAfter, keyOfRecord, recordKey, Table } from '../format/key-layout.js';
 import { lockName } from '../format/txn-keys.js';
 import type { ListPage, ListRequest } from '../format/types.js';
@@ -151,6 +158,7 @@ async function readServed(snapshot: EngineSnapshot): Promise<ServedSlots> {
 export function* collect(view: View, request: ListRequest): RangeReads<ListPage> {
   const items: ListItem[] = [];
   const { reverse = false } = request;
+  const headBytes = request.keysOnly ? MAX_HEAD_BYTES : undefined;
   let gte = recordKey(request.start);
   let lt = recordKey(request.end ?? RESERVED_START);
   let bytes = 0;
@@ -166,13 +174,13 @@ export function* collect(view: View, request: ListRequest): RangeReads<ListPage>
   while (compareBytes(gte, lt) < 0) {
     if (skippedBytes >= MAX_SKIPPED_BYTES) return pageUpTo(keyOfRecord(reverse ? lt : gte));
     const limit = allSkipped ? ROWS_PER_READ : Math.min(ROWS_PER_READ, Math.max(request.limit - items.length, 1) + 1);
-    const range = { gte, lt, limit, maxBytes: BYTES_PER_READ, reverse };
+    const range = { gte, lt, limit, maxBytes: BYTES_PER_READ, headBytes, reverse };
     const rows = yield range;
     allSkipped = true;
     for (const row of rows) {
       const key = keyOfRecord(row.key);
-      if (!isVisible(view, key, row.value)) {
-        skippedBytes += SKIPPED_ROW_BYTES + row.value.length;
+      if (!isVisible(view, key, row.value, headBytes)) {
+        skippedBytes += SKIPPED_ROW_BYTES + storedBytesOf(row.value);
         continue;
       }
       allSkipped = false;
@@ -180,7 +188,7 @@ export function* collect(view: View, request: ListRequest): RangeReads<ListPage>
       const item = listItem(key, row.value, request.keysOnly);
       items.push(item);
       bytes += key.length + item.value.length;
-      if (request.keysOnly) skippedBytes += row.value.length;
+      if (request.keysOnly) skippedBytes += storedBytesOf(row.value);
     }
     if (isLastPage(rows, range)) break;
     if (reverse) lt = rows[rows.length - 1]!.key;
@@ -189,8 +197,8 @@ export function* collect(view: View, request: ListRequest): RangeReads<ListPage>
   return pageUpTo(null);
 }
 
-export function isVisible({ served, clockMs, locked }: View, key: Buffer, row: Buffer): boolean {
-  const fault = headFault(key, row);
+export function isVisible({ served, clockMs, locked }: View, key: Buffer, row: Buffer, cutBytes?: number): boolean {
+  const fault = headFault(key, row, cutBytes);
   if (fault !== null) throw new CorruptStateError(fault);
   return served.has[slotOf(row)] === 1 && (!isDue(clockMs, row) || locked.has(lockName(key)));
 }

@@ -18,6 +18,7 @@ export type AfterPage = (page: Work) => Promise<boolean>;
 
 /**
  * Calls `visit` for each row in order until it returns false. Returns false only if `afterPage` cancelled the scan.
+ * @param value stands in for the rows' values if they are not needed, which halves the cost
  */
 export async function eachRow(
   reader: ScanSource,
@@ -25,9 +26,10 @@ export async function eachRow(
   to: Buffer,
   afterPage: AfterPage,
   visit: (row: EngineRow) => boolean,
+  value?: Buffer,
 ): Promise<boolean> {
   for (let gte = from; ;) {
-    const page = await reader.range({ gte, lt: to, limit: PAGE_ROWS, maxBytes: PAGE_BYTES });
+    const page = await reader.range({ gte, lt: to, limit: PAGE_ROWS, maxBytes: PAGE_BYTES, ...(value && { value }) });
     let bytes = 0;
     for (const row of page) {
       if (!reader.unowned.hasRow(row.key) && !visit(row)) return true;

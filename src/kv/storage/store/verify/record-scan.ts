@@ -1,7 +1,8 @@
 /** Scans all records and index rows of a checkpoint, verifies their checksums and recomputes each slot's totals. */
+import type { EngineRow } from '../../../../raft/index.js';
 import { SLOT_COUNT, slotOfKey } from '../../../../shardctrl/index.js';
 import { hashIdempotency, idempotencyFault } from '../../../api/format/idempotency-codec.js';
-import { expiresOf, hashRecord, headFault, recordFault, revisionOf, slotOf } from '../../../api/format/record-codec.js';
+import { expiresOf, hashRecord, headFault, revisionOf, slotOf, valueFault } from '../../../api/format/record-codec.js';
 import {
   encodeKeyExpiry,
   idOfIdempotencyRow,
@@ -13,6 +14,7 @@ import {
   tableStart,
 } from '../format/key-layout.js';
 import { newSlotArrays, type SlotArrays } from '../format/slot-totals.js';
+import { SLOT_INDEX_ROWS } from '../state/record-table.js';
 import { type AfterPage, eachRow, type ScanSource } from './each-row.js';
 import type { Findings } from './findings.js';
 import { IndexCheck } from './index-check.js';
@@ -43,11 +45,12 @@ export class RecordScan {
       [Table.KeyExpiry, (key, value) => this.#keyExpiry(key, value)],
     ];
     for (const [table, visit] of tables) {
-      const all = await eachRow(reader, tableStart(table), tableStart(table + 1), afterPage, (row) => {
+      const visitRow = (row: EngineRow): boolean => {
         visit(row.key, row.value);
         return true;
-      });
-      if (!all) return false;
+      };
+      const value = table === Table.SlotIndex ? SLOT_INDEX_ROWS.value : undefined;
+      if (!(await eachRow(reader, tableStart(table), tableStart(table + 1), afterPage, visitRow, value))) return false;
     }
     return true;
   }
@@ -58,7 +61,7 @@ export class RecordScan {
     this.recordBytes += bytes;
     this.indexes.expected('index', slot, key);
     const inHead = headFault(key, row);
-    const fault = inHead ?? recordFault(key, row);
+    const fault = inHead ?? valueFault(row);
     if (fault !== null) this.#findings.add('rotten', [[slot, slot]], key, fault);
     if (inHead !== null) {
       this.corruptSlots.add(slot);
