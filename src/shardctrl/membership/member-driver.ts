@@ -29,6 +29,8 @@ import { SpaceBackoff } from './space-backoff.js';
 
 /** How often the nodes' resources are measured while nothing changes, for warnings and for changes that wait for space. */
 const MEASURE_INTERVAL_MS = 5_000;
+/** Replacing a node takes three rounds of repairs before any data is copied. After each step, rounds come this often. */
+const HURRY = { pauseMs: 100, forMs: 3_000 } as const;
 
 /** Serves one leadership, and cannot be restarted. */
 export class MemberDriver {
@@ -51,6 +53,9 @@ export class MemberDriver {
   #nodeCount = 0;
   /** When the number of nodes was last seen to grow. Monotonic. */
   #joinedMs = 0;
+  /** The latest map, if a node is being replaced in it. */
+  #replacingMap: ShardMap | null = null;
+  #hurryUntilMs = 0;
   #wake = (): void => {};
   /** Ends the pause after the current round of repairs. */
   #repairNow = (): void => {};
@@ -69,8 +74,19 @@ export class MemberDriver {
   start(): void {
     this.#wake = this.#scope.reconcileOnChange(() => {
       for (const { group } of this.#scope.controller.state().changes()) void this.#runChange(group);
+      this.#hurryIfReplacing();
     });
     void this.#repairLoop();
+  }
+
+  /** The change that ends a replacement counts too, because the node then waits for its replicas. */
+  #hurryIfReplacing(): void {
+    const map = this.#scope.controller.state().map();
+    const replacingMap = map?.replacing?.length ? map : null;
+    if (replacingMap === this.#replacingMap) return;
+    this.#replacingMap = replacingMap;
+    this.#hurryUntilMs = this.#scope.clock.monotonicMs() + HURRY.forMs;
+    this.#repairNow();
   }
 
   /** Stops sending and proposing immediately. */
@@ -128,7 +144,9 @@ export class MemberDriver {
 
   /** The pause between rounds ends early if the wait for more nodes does. */
   #pauseMs(): number {
-    const { clock, settings } = this.#scope;
+    const { clock, settings, controller } = this.#scope;
+    if (clock.monotonicMs() < this.#hurryUntilMs)
+      return Math.max(HURRY.pauseMs, fanOutIntervalMs(controller.state().map()));
     const leftMs = Math.ceil(this.#joinedMs + settings.joinSettleMs - clock.monotonicMs());
     return leftMs > 0 ? Math.min(leftMs, settings.repairIntervalMs) : settings.repairIntervalMs;
   }

@@ -60,6 +60,16 @@ describe('replacing a node', () => {
     for (const group of [0, 1, 2]) expect(replicaIdOf(cluster, 'n3', group)).toBeGreaterThan(3);
   });
 
+  it('begins to copy within a second of the request', async () => {
+    const cluster = await populatedCluster();
+    await restartWiped(cluster, 'n3');
+    await cluster.scheduler.runFor(30_000);
+    unwrap(await replace(cluster, 'n3'));
+    const startMs = cluster.scheduler.nowMs;
+    await cluster.until(() => cluster.node('n3').host.get(1) !== undefined, 'a new replica');
+    expect(cluster.scheduler.nowMs - startMs).toBeLessThan(1_000);
+  });
+
   it('admits a node that starts later, at a new address', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     cluster.kill('n3');
