@@ -7,6 +7,7 @@
  *
  *   row := scope:i32 key_length:i32 value_length:i32 key value padding
  */
+import { crc32c } from '../../../crc.js';
 import { BlockPool } from './range-cache.js';
 
 const HEADER_BYTES = 12;
@@ -17,6 +18,8 @@ const WAYS = 8;
 /** A hash and a position. */
 const SLOT_BYTES = 12;
 const CACHE_BYTES_PER_SLOT = 128;
+/** From this length on, as for the keys of leases, native code is faster in spite of the cost of the call. */
+const LONG_KEY_BYTES = 128;
 /** Keeps offsets within 32-bit arithmetic. */
 const MAX_CACHE_BYTES = 2 ** 31;
 /** A larger row would evict too many others. */
@@ -126,7 +129,9 @@ export class RowCache {
 
   #matches(at: number, scope: number, key: Uint8Array): boolean {
     if (this.#words[at >> 2] !== scope || this.#words[(at >> 2) + 1] !== key.length) return false;
-    for (let i = 0; i < key.length; i++) if (this.#ring[at + HEADER_BYTES + i] !== key[i]) return false;
+    const from = at + HEADER_BYTES;
+    if (key.length >= LONG_KEY_BYTES) return this.#ring.compare(key, 0, key.length, from, from + key.length) === 0;
+    for (let i = 0; i < key.length; i++) if (this.#ring[from + i] !== key[i]) return false;
     return true;
   }
 
@@ -163,6 +168,7 @@ export class RowCache {
 /** FNV-1a, folded to 31 bits. Keys chosen to collide only evict each other. */
 function hashOf(scope: number, key: Uint8Array): number {
   let hash = Math.imul(scope + 1, 0x9e3779b1);
-  for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key[i]!, 0x01000193);
+  if (key.length >= LONG_KEY_BYTES) hash ^= crc32c(key);
+  else for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key[i]!, 0x01000193);
   return (hash ^ (hash >>> 15)) & 0x7fffffff;
 }
