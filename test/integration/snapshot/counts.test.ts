@@ -15,9 +15,11 @@ const PREFIX = 'redis/0/';
 const RANGES = ['', `prefix=${PREFIX}`];
 const named = (name: string, length: number): string[] => Array.from({ length }, (_, i) => `${PREFIX}${name}${i}`);
 
-async function setUp(keys = named('k', 300)) {
+/** @param heavyShards get a large value outside the prefix, so that they have to scan. The results leave those out. */
+async function setUp(keys = named('k', 300), heavyShards = [1, 2]) {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   await cluster.settle(Promise.all(keys.map((key) => cluster.send('n1', put(key, '0')))));
+  for (const shard of heavyShards) await cluster.put('n1', keyOn(cluster, shard, 'heavy'), 'x'.repeat(200_000));
   await cluster.scheduler.runFor(500);
   const probe = { counted: 0, before: async (_: KvStateMachine, _maxKeys: number): Promise<void> => {} };
   const restoreList = spyOn(
@@ -47,7 +49,8 @@ async function setUp(keys = named('k', 300)) {
   async function sum(query: string, node?: string, cursor = ''): Promise<number> {
     const page = await list(cluster, `count_only=true&${query}&cursor=${cursor}`, node);
     expect(page.status, page.detail).toBe(200);
-    return page.count! + (page.cursor === undefined ? 0 : await sum(query, node, page.cursor));
+    const heavy = query.includes(PREFIX) ? 0 : heavyShards.length;
+    return page.count! + (page.cursor === undefined ? -heavy : await sum(query, node, page.cursor));
   }
   return { cluster, probe, sum, count: (query: string, node?: string) => cluster.settle(sum(query, node)) };
 }
@@ -69,6 +72,16 @@ it('counts even and skewed ranges in every mode, through any node, without reser
   }
   expect(await new SimRedis(cluster).connect('n2').call('dbsize')).toBe(700);
 });
+
+it.each([[[]], [[1]]])(
+  'counts a prefix that has nearly all keys, while the shards %j have to scan',
+  async (heavyShards) => {
+    const { count, probe } = await setUp([...named('k', 300), 'a', 'b', 'c', 'x', 'y', 'z'], heavyShards);
+    expect(await count(`prefix=${PREFIX}`)).toBe(300);
+    // A scan would have listed some of the keys.
+    if (heavyShards.length === 0) expect(probe.counted).toBe(300);
+  },
+);
 
 it.each([5, 100])('omits %i expired keys that are still stored', { tags: 'slow' }, async (expired) => {
   const { cluster, count } = await setUp();
@@ -151,7 +164,7 @@ it('counts every key once throughout a split', { tags: 'slow' }, async () => {
 });
 
 it('still answers from the totals in one page if it has to wait for a cutover', { tags: 'slow' }, async () => {
-  const { cluster } = await setUp();
+  const { cluster } = await setUp(named('k', 300), []);
   const pages: unknown[] = [];
   const countOnce = async () => {
     pages.push((await list(cluster, 'count_only=true')).count);

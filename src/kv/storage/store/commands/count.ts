@@ -26,6 +26,8 @@ const KEY_READ = { limit: 4_000, maxBytes: 1024 * 1024, value: NO_VALUE } as con
 /** Keeps the last reads of a page from shrinking to single rows among the rows of unserved slots. */
 const EXTRA_ROWS = 16;
 const RESERVED_ROWS = { gte: recordKey(RESERVED_START), lt: tableStart(Table.Record + 1), maxBytes: 4 * 1024 * 1024 };
+/** If few keys lie outside the range, as for Redis's DBSIZE, it is cheaper to subtract those from the shard's total. */
+const OUTSIDE_READ = { limit: 100, maxBytes: 128 * 1024 } as const;
 /** Shards that count N keys each stop about √(2N) keys apart. Listing this many times √N more nearly always spans that. */
 const OVERLAP = 4;
 const BLANK_RECORD = { value: NO_VALUE, contentType: '', revision: 0, version: 0 } as const;
@@ -44,22 +46,18 @@ export async function countPage(
   // Hashing each key is needed only during a migration and until its rows are deleted.
   const servesAll = unowned.marked.isEmpty && servedKeys === slots.rangeTotals(ALL_SLOTS).keys;
   const isServed = (row: EngineRow): boolean => servesAll || served.has[slotOfRow(row.key)!] === 1;
-  const total = start.length === 0 && end === null ? servedKeys : null;
   const expiryMs = Math.max(clockMs, request.expiryMs);
   const index = { gte: keyExpiryKey(0), lt: keyExpiryKey(expiryMs + 1), limit, maxBytes };
-  const snapshot = rows.snapshotRange({ gte: recordKey(start), lt: index.lt }, false);
+  const snapshot = rows.snapshotRange({ gte: tableStart(Table.Record), lt: index.lt }, false);
   try {
     // Both can begin with many deleted rows. Reads that start at once skip those off the event loop.
-    const [due, reserved] = await Promise.all([
-      snapshot.range(index),
-      total === null ? [] : snapshot.range(RESERVED_ROWS),
-    ]);
+    const [due, outside] = await Promise.all([snapshot.range(index), rowsOutside(snapshot, request)]);
     // With too many entries in the expiry index, it is cheaper to take the expiry times from the records.
     if (!isLastPage(due, index)) return await readFrom(snapshot, collect(view, request));
     const counted =
-      total !== null && isLastPage(reserved, RESERVED_ROWS)
-        ? { keys: total - reserved.filter(isServed).length, end: RESERVED_START }
-        : await countRows(snapshot, isServed, request);
+      outside === null
+        ? await countRows(snapshot, isServed, request)
+        : { keys: servedKeys - outside.filter(isServed).length, end: end ?? RESERVED_START };
     const expiring = due
       .filter(isServed)
       .map(({ key }) => ({ ...BLANK_RECORD, key: subjectOfExpiry(key), expiresMs: timeOfExpiry(key) }))
@@ -76,6 +74,18 @@ export async function countPage(
   } finally {
     await snapshot.close();
   }
+}
+
+/** Returns all records that are not in the range, or null if there are too many. */
+async function rowsOutside(snapshot: EngineSnapshot, { start, end }: CountRequest): Promise<EngineRow[] | null> {
+  const ranges = [
+    ...(start.length === 0 ? [] : [{ ...OUTSIDE_READ, gte: tableStart(Table.Record), lt: recordKey(start) }]),
+    ...(end === null ? [] : [{ ...OUTSIDE_READ, gte: recordKey(end), lt: RESERVED_ROWS.gte }]),
+  ];
+  const pages = ranges.length === 0 ? [] : await Promise.all(ranges.map((range) => snapshot.range(range)));
+  if (!pages.every((rows, i) => isLastPage(rows, ranges[i]!))) return null;
+  const reserved = await snapshot.range(RESERVED_ROWS);
+  return isLastPage(reserved, RESERVED_ROWS) ? [...pages.flat(), ...reserved] : null;
 }
 
 /** Counts the first records of the range without reading their values, so the number includes expired keys. */
