@@ -26,7 +26,7 @@ const RETRY_MS = 200;
 
 export interface ReplicaReconcilerOptions extends Components<'self' | 'clock' | 'maps'> {
   readonly incarnation: string;
-  readonly host: Pick<ReplicaHost, 'has' | 'failed' | 'matchesReplica' | 'create' | 'join' | 'remove'>;
+  readonly host: Pick<ReplicaHost, 'has' | 'failed' | 'corrupt' | 'matchesReplica' | 'create' | 'join' | 'remove'>;
   /** False while another replica would exhaust the node's descriptors and keep it from restarting. */
   readonly canCreate: () => boolean;
   /** Reads the latest map from the controller. Resolves to null on timeout. */
@@ -86,8 +86,9 @@ export class ReplicaReconciler {
     const { host, maps, keepsRetired, canCreate } = this.#options;
     for (const group of maps.retired) {
       if (group === CONTROLLER_GROUP || !host.has(group) || host.failed(group)?.diverged) continue;
+      const isReadable = keepsRetired(group) && !host.corrupt().some((replica) => replica.group === group);
       // A retired shard is kept for its readers, unless the node is at its replica limit and the map needs changes.
-      if (keepsRetired(group) && (canCreate() || !this.#needsChanges())) this.#scheduleRetry();
+      if (isReadable && (canCreate() || !this.#needsChanges())) this.#scheduleRetry();
       else this.#remove(group);
     }
   }

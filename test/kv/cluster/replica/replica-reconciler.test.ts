@@ -26,6 +26,7 @@ function setup({ keepsRetired = false, maxReplicas = 100 } = {}) {
   const hosted = new Map<number, number>();
   /** Replicas that are being created or removed. */
   const busy = new Set<number>();
+  const corrupt = new Set<number>();
   const log: string[] = [];
   const failures: unknown[] = [];
   const controller: { newest: MapResponse | null; failing: boolean } = { newest: null, failing: false };
@@ -41,6 +42,8 @@ function setup({ keepsRetired = false, maxReplicas = 100 } = {}) {
     host: {
       has: (group) => hosted.has(group) || busy.has(group),
       failed: () => undefined,
+      corrupt: () =>
+        [...corrupt].map((group) => ({ group, id: null, reason: '', unsupported: false, diverged: false })),
       matchesReplica: (group, replica) => (hosted.get(group) ?? replica) === replica,
       join: async (group, replica) => {
         busy.add(group);
@@ -75,7 +78,7 @@ function setup({ keepsRetired = false, maxReplicas = 100 } = {}) {
     await scheduler.runFor(1);
     await new Promise(setImmediate);
   };
-  return { scheduler, maps, hosted, log, failures, controller, disk, publish };
+  return { scheduler, maps, hosted, corrupt, log, failures, controller, disk, publish };
 }
 
 describe('ReplicaReconciler', () => {
@@ -122,6 +125,14 @@ describe('ReplicaReconciler', () => {
     await publish(mapOf(3, [1]), [2]);
     expect([...hosted.keys()]).toEqual([1, 2]);
     await publish(mapOf(4, [1, 3]), [2]);
+    expect([...hosted.keys()]).toEqual([1, 3]);
+  });
+
+  it('does not keep a corrupt replica of a retired shard, which no watcher can read', async () => {
+    const { publish, hosted, corrupt } = setup({ keepsRetired: true });
+    await publish(mapOf(2, [1, 2, 3]));
+    corrupt.add(1).add(2);
+    await publish(mapOf(3, [1]), [2, 3]);
     expect([...hosted.keys()]).toEqual([1, 3]);
   });
 
