@@ -49,6 +49,13 @@ it('tries one variant of each family before the second of any', async () => {
   expect(order).toHaveLength(7);
 });
 
+it('tries the variants that a guarantee needs before the others of their family', async () => {
+  const others = ['corrupt:a', 'corrupt:b', 'corrupt:c', 'corrupt:d', 'corrupt:e', 'corrupt:f'];
+  const needed = ['corrupt:log', 'corrupt:running', 'corrupt:state'];
+  const { order } = await runCycle([...others, ...needed]);
+  expect(order.slice(0, 3).sort()).toEqual(needed);
+});
+
 it('interrupts the aimed faults for the others and the background changes when their time is over', async () => {
   const { order, held } = await runCycle(['other', 'aimed1', 'aimed2', 'aimed3'], { aimedMs: 15_000 });
   expect(order.indexOf('other')).toBe(2);

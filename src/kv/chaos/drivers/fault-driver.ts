@@ -5,6 +5,7 @@
 import type { AvailabilityProbe } from '../monitor/availability-probe.js';
 import { familyOf } from '../monitor/journal.js';
 import type { ClusterContext, Nemesis } from '../nemeses/nemesis.js';
+import { GUARANTEES } from '../report/reach.js';
 import { sleep } from '../support/sleep.js';
 
 const HOLD_MS = { min: 1_500, max: 3_500 } as const;
@@ -43,11 +44,17 @@ export interface FaultDriverOptions<Context> {
   runExclusive<T>(work: () => Promise<T>): Promise<T>;
 }
 
-/** Puts one variant of every family before the second of any, so that a run that ends early has tried the most. */
-function familiesFirst<T extends { readonly name: string }>(nemeses: readonly T[]): T[] {
-  const rankOf = (each: T): number =>
-    nemeses.slice(0, nemeses.indexOf(each)).filter(({ name }) => familyOf(name) === familyOf(each.name)).length;
-  return nemeses.toSorted((a, b) => rankOf(a) - rankOf(b));
+/**
+ * Puts the variants that the guarantees need first, and then one variant of every family before the second of any. A
+ * run that ends early has then tried the most.
+ */
+function byPriority<T extends { readonly name: string }>(nemeses: readonly T[]): T[] {
+  const isNeeded = ({ name }: T): boolean => GUARANTEES.some(({ faults }) => faults.includes(name));
+  const sorted = [...nemeses.filter(isNeeded), ...nemeses.filter((each) => !isNeeded(each))];
+  const placeInFamily = (each: T): number =>
+    sorted.slice(0, sorted.indexOf(each)).filter(({ name }) => familyOf(name) === familyOf(each.name)).length;
+  const rankOf = (each: T): number => (isNeeded(each) ? 0 : placeInFamily(each));
+  return sorted.toSorted((a, b) => rankOf(a) - rankOf(b));
 }
 
 export class FaultDriver<Context extends ClusterContext> {
@@ -78,7 +85,7 @@ export class FaultDriver<Context extends ClusterContext> {
   async #runCycle(): Promise<void> {
     const { nemeses, context, background, aimedMs } = this.#options;
     const { journal, random, signal } = context;
-    const [pending, beganMs] = [familiesFirst(random.shuffle(nemeses)), journal.now()];
+    const [pending, beganMs] = [byPriority(random.shuffle(nemeses)), journal.now()];
     const attempts = new Map<Nemesis<Context>, number>();
     for (let lastMs = beganMs; pending.length > 0 && journal.now() < lastMs + HOLD_LIMIT_MS;) {
       const [aimed, other] = [pending.find(({ isAimed }) => isAimed), pending.find(({ isAimed }) => !isAimed)];
