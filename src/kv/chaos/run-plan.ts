@@ -57,7 +57,9 @@ export function planRun(
       isolation === null ? 'needs root on Linux, and the right to mount a file system for each node' : null,
     'ext4 disks': ext4Problem && `needs loop devices, mkfs.ext4, fsfreeze, and xfs_io or perl (${ext4Problem})`,
     'fake clocks':
-      faketime === null ? 'needs libfaketime; install it, or give its path in QUORATE_CHAOS_FAKETIME' : null,
+      faketime === null
+        ? 'needs a libfaketime that Node.js can load; install it, or give its path in QUORATE_CHAOS_FAKETIME'
+        : null,
     'shaped links': chosen === 'proxy' || hasNetem ? null : 'needs netem, which this kernel lacks, or --network proxy',
   };
   const skipped: Untested[] = [];

@@ -10,7 +10,7 @@ afterEach(() => void vi.useRealTimers());
 /** Runs one cycle of faults that last 10 s each. A name that begins with `aimed` is that of an aimed fault. */
 async function runCycle(
   names: readonly string[],
-  { aimedMs = Number.POSITIVE_INFINITY, servesDuringFault = true } = {},
+  { aimedMs = Number.POSITIVE_INFINITY, servesDuringFault = true, endsAfterMs = 3_600_000 } = {},
 ) {
   const journal = new Journal(Date.now, () => undefined);
   const background = { isHeld: false, isIdle: true };
@@ -33,6 +33,7 @@ async function runCycle(
     probe: { whenServed: async () => servesDuringFault || !isFaulty, describeOutage: () => 's1 not served' },
     runExclusive: (work) => work(),
   }).run();
+  setTimeout(() => journal.endEarly('interrupted'), endsAfterMs);
   await vi.runAllTimersAsync();
   await running;
   return { journal, held, order: journal.faults.map(({ nemesis }) => nemesis) };
@@ -54,6 +55,11 @@ it('tries the variants that a guarantee needs before the others of their family'
   const needed = ['corrupt:log', 'corrupt:running', 'corrupt:state'];
   const { order } = await runCycle([...others, ...needed]);
   expect(order.slice(0, 3).sort()).toEqual(needed);
+});
+
+it('marks the fault that the end of the run cuts short', async () => {
+  const { journal } = await runCycle(['a', 'b', 'c'], { endsAfterMs: 15_000 });
+  expect(journal.faults.map(({ ended }) => ended)).toEqual(['', 'cut short']);
 });
 
 it('interrupts the aimed faults for the others and the background changes when their time is over', async () => {

@@ -41,10 +41,27 @@ it('names what a run has lacked, including a fault that was planned and never ra
     { name: 'No phantoms', reason: 'needs the workload phantoms' },
   ]);
   expect(renderRecheck(runOf(faults))).toMatch(
-    /could not have seen broken\n {2}Durability: .*\n {2}No late writes: .*\n\nPASSED: .*; 2 of 15 guarantees were out of reach$/,
+    /has not fully tested\n {2}Durability: .*\n {2}No late writes: .*\n\nPASSED: .*; not fully tested: 2 of 15 guarantees$/,
   );
 });
 
 it('reaches no guarantee without faults', () => {
   expect(outOfReach(runOf([]))).toHaveLength(GUARANTEES.length);
+});
+
+it('does not count a fault that the end of the run has cut short', () => {
+  const run = runOf(ALL_FAULTS);
+  const faults = run.journal.faults.map((each) =>
+    each.nemesis === 'outage:long' ? { ...each, ended: 'cut short' } : each,
+  );
+  expect(outOfReach({ ...run, journal: { ...run.journal, faults } })).toEqual([
+    { name: 'Node failures', reason: 'needs the fault outage:long' },
+  ]);
+});
+
+it('does not list a guarantee whose check has failed', () => {
+  const run = runOf([]);
+  const checks = run.checks.map((each) => (each.name === 'txn' ? { ...each, result: 'failed' as const } : each));
+  const names = outOfReach({ ...run, checks }).map(({ name }) => name);
+  expect(names).toEqual(GUARANTEES.map(({ name }) => name).filter((name) => name !== 'Consistency'));
 });

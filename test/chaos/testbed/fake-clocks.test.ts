@@ -1,8 +1,9 @@
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { expect, it, onTestFinished } from 'vitest';
-import { FakeClocks } from '../../../src/kv/chaos/testbed/fake-clocks.js';
+import { FakeClocks, findFaketime } from '../../../src/kv/chaos/testbed/fake-clocks.js';
 
 it('leaves the offset file that a node has opened intact when the clock is set', () => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-clocks-'));
@@ -17,4 +18,8 @@ it('leaves the offset file that a node has opened intact when the clock is set',
   // If the open file has changed, it was rewritten in place, and a node could have read it empty or in part.
   expect(readFileSync(opened, 'utf8')).toBe('+0\n');
   expect(readFileSync(path, 'utf8')).toBe('-3600\n');
+});
+
+it('does not accept a file that the loader would skip', () => {
+  expect(findFaketime({ QUORATE_CHAOS_FAKETIME: fileURLToPath(import.meta.url) })).toBeNull();
 });

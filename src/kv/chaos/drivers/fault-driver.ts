@@ -3,7 +3,7 @@
  * which tries every nemesis once.
  */
 import type { AvailabilityProbe } from '../monitor/availability-probe.js';
-import { familyOf } from '../monitor/journal.js';
+import { CUT_SHORT, familyOf } from '../monitor/journal.js';
 import type { ClusterContext, Nemesis } from '../nemeses/nemesis.js';
 import { GUARANTEES } from '../report/reach.js';
 import { sleep } from '../support/sleep.js';
@@ -122,6 +122,7 @@ export class FaultDriver<Context extends ClusterContext> {
     const span = journal.begin(nemesis.name, fault.what, 'faults', fault.beganMs ?? injectedMs);
     const heldMs = journal.now();
     await sleep(fault.holdMs ?? random.between(HOLD_MS.min, HOLD_MS.max), signal);
+    if (signal.aborted) span.ended = CUT_SHORT;
     if (fault.isTolerated && !(await probe.whenServed(heldMs, limitMs, signal)) && !signal.aborted) {
       journal.stall(`during ${nemesis.name}, which leaves a majority, ${probe.describeOutage(heldMs, limitMs)}`);
       journal.endEarly('the cluster does not survive the loss of one node, so the run ends now');

@@ -12,9 +12,15 @@ export interface FaultSpan {
   readonly beganMs: number;
   /** When healing began; null while active. */
   healedMs: number | null;
-  /** Result of a reshard or membership operation. */
+  /** Result of a reshard or membership operation, or `CUT_SHORT`. */
   ended: string;
 }
+
+/** Marks a fault that was healed early because the run ended. */
+export const CUT_SHORT = 'cut short';
+
+/** A fault that is announced later than this is printed with the time of its start. */
+const LATE_MS = 1_000;
 
 /** Holds until the group's next change. */
 export interface LeaderChange {
@@ -94,7 +100,8 @@ export class Journal {
     };
     // An aimed fault is recorded after the plan that it has started, although it may have begun before that.
     this.faults.splice(this.faults.findLastIndex((other) => other.beganMs <= beganMs) + 1, 0, span);
-    this.progress(`${nemesis}: ${what}`);
+    const start = this.#now() - beganMs > LATE_MS ? ` (began at ${(beganMs / 1000).toFixed(1)} s)` : '';
+    this.progress(`${nemesis}: ${what}${start}`);
     return span;
   }
 

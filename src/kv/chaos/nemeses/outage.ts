@@ -44,7 +44,8 @@ const LONG: Nemesis = {
       journal.stall(`while only ${victim} was down, a request failed: ${error.message}`);
       journal.endEarly('the cluster does not survive the loss of one node, so the run ends now');
     });
-    return { ...fault, what: `${fault.what} for ${DOWN_MS / 1000} s`, beganMs, holdMs: 0, isTolerated: true };
+    const what = `${fault.what} for ${Math.round((journal.now() - beganMs) / 1000)} s`;
+    return { ...fault, what, beganMs, holdMs: 0, isTolerated: true };
   },
 };
 

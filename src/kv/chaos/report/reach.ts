@@ -1,8 +1,8 @@
 /**
- * Decides which guarantees a run could not have seen broken. A check that passes says little about a guarantee if the
+ * Decides which guarantees a run has not fully tested. A check that passes says little about a guarantee if the
  * fault that puts the guarantee at risk has not run.
  */
-import { matchesName } from '../monitor/journal.js';
+import { CUT_SHORT, matchesName } from '../monitor/journal.js';
 import type { Outcome, Untested } from './run-record.js';
 
 interface Guarantee {
@@ -10,7 +10,7 @@ interface Guarantee {
   readonly name: string;
   /** Each of these checks must have come to a result. */
   readonly checks: readonly string[];
-  /** Each of these faults must have run. For a family, any of its variants will do. */
+  /** Each of these faults must have run to its end. For a family, any of its variants will do. */
   readonly faults: readonly string[];
 }
 
@@ -36,25 +36,26 @@ export const GUARANTEES: readonly Guarantee[] = [
   },
   { name: 'Node failures', checks: [], faults: ['outage:long'] },
   { name: 'Disk faults', checks: ['plain'], faults: ['disk-full', 'disk-stall:one', 'corrupt:log', 'corrupt:state'] },
-  { name: 'Corruption while a node runs', checks: ['dataset'], faults: ['corrupt:running'] },
+  { name: 'Corruption while a node runs', checks: ['dataset', 'retries'], faults: ['corrupt:running'] },
   { name: 'Clock faults', checks: ['leases', 'dataset'], faults: ['clock:one', 'clock:all'] },
 ];
 
-export const REACH_TITLE = 'Guarantees that this run could not have seen broken';
+export const REACH_TITLE = 'Guarantees that this run has not fully tested';
 
 const listed = (noun: string, names: readonly string[]): string[] =>
   names.length === 0 ? [] : [`the ${noun}${names.length === 1 ? '' : 's'} ${names.join(', ')}`];
 
 /** Returns the guarantees of which the run could have missed a breach, each with what the run has lacked. */
 export function outOfReach({ checks, journal }: Pick<Outcome, 'checks' | 'journal'>): Untested[] {
-  const hasResult = (name: string): boolean =>
-    checks.some((check) => check.name === name && (check.result === 'passed' || check.result === 'failed'));
-  const hasRun = (name: string): boolean => journal.faults.some(({ nemesis }) => matchesName(nemesis, name));
+  const resultOf = (name: string): string | undefined => checks.find((check) => check.name === name)?.result;
+  const hasRun = (name: string): boolean =>
+    journal.faults.some(({ nemesis, ended }) => matchesName(nemesis, name) && ended !== CUT_SHORT);
   return GUARANTEES.flatMap((guarantee) => {
+    if (guarantee.checks.some((name) => resultOf(name) === 'failed')) return [];
     const lacking = [
       ...listed(
         'workload',
-        guarantee.checks.filter((name) => !hasResult(name)),
+        guarantee.checks.filter((name) => resultOf(name) !== 'passed'),
       ),
       ...listed(
         'fault',

@@ -47,7 +47,7 @@ const firstLineOf = ([first]: readonly Note[]): string => first!.text.split('\n'
 
 function describeReach(outcome: Outcome): string {
   const { length } = outOfReach(outcome);
-  return length === 0 ? '' : `; ${length} of ${GUARANTEES.length} guarantees were out of reach`;
+  return length === 0 ? '' : `; not fully tested: ${length} of ${GUARANTEES.length} guarantees`;
 }
 
 /** Returns the verdict as one line. */

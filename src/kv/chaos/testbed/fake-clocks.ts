@@ -2,6 +2,7 @@
  * Shifts wall clocks by preloading libfaketime, which reads each node's offset from a file. As with an NTP step, the
  * monotonic clock is unaffected.
  */
+import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { NodeLaunch } from './process-cluster.js';
@@ -10,14 +11,24 @@ const LIBRARY = 'libfaketime.so.1';
 /** Where distributions put it: /usr/lib/x86_64-linux-gnu/faketime, /usr/lib64/faketime, … */
 const ROOTS = ['/usr/lib', '/usr/lib64', '/usr/local/lib'];
 
-/** Returns the library path, or null. `QUORATE_CHAOS_FAKETIME` overrides the search. */
+const HOUR_MS = 3_600_000;
+const TRIAL_LIMIT_MS = 30_000;
+
+/** The loader skips a library that it cannot load, so only a trial shows that a clock fault would have an effect. */
+function shiftsClock(library: string): boolean {
+  const env = { LD_PRELOAD: library, FAKETIME: '+2h', FAKETIME_DONT_FAKE_MONOTONIC: '1' };
+  const { stdout } = spawnSync(process.execPath, ['--print', 'Date.now()'], { env, timeout: TRIAL_LIMIT_MS });
+  return Number(stdout) > Date.now() + HOUR_MS;
+}
+
+/** Returns the path of a library that works, or null. `QUORATE_CHAOS_FAKETIME` overrides the search. */
 export function findFaketime(env: NodeJS.ProcessEnv = process.env): string | null {
   const named = env['QUORATE_CHAOS_FAKETIME'];
-  if (named !== undefined) return existsSync(named) ? named : null;
+  if (named !== undefined) return shiftsClock(named) ? named : null;
   for (const root of ROOTS.filter((path) => existsSync(path))) {
     for (const place of ['', ...readdirSync(root)]) {
       const path = join(root, place, 'faketime', LIBRARY);
-      if (existsSync(path)) return path;
+      if (existsSync(path) && shiftsClock(path)) return path;
     }
   }
   return null;
