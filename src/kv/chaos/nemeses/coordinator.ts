@@ -48,11 +48,11 @@ export const DECIDING_MS = 3 * LINK_DELAY_MS;
 
 /**
  * Keeps many commits in flight on slow links, and calls `strike` as one is acknowledged. Returns null without an
- * acknowledgement, since the node is then not coordinating anything.
+ * acknowledgement, or if the node has lost its leadership meanwhile, since it is then not coordinating anything.
  */
 export async function duringCommits(
-  { testbed, random, requests, pace }: FaultContext,
-  node: string,
+  { testbed, monitor, random, requests, pace }: FaultContext,
+  { node, home }: Coordinator,
   strike: () => Promise<Fault>,
 ): Promise<Fault | null> {
   if (testbed.links.shapes) await testbed.links.set(bothWays([node], testbed.ids), { delayMs: LINK_DELAY_MS });
@@ -68,7 +68,8 @@ export async function duringCommits(
   const acknowledged = new Promise<boolean>((resolve) => {
     onAcknowledged = () => resolve(true);
   });
-  const fault = (await Promise.race([acknowledged, sleep(ACKNOWLEDGEMENT_LIMIT_MS)])) ? await strike() : null;
+  const isAcknowledged = await Promise.race([acknowledged, sleep(ACKNOWLEDGEMENT_LIMIT_MS)]);
+  const fault = isAcknowledged && monitor.leaderOf(home) === node ? await strike() : null;
   isRunning = false;
   return fault && { ...fault, settle: async () => void (await Promise.all(clients)) };
 }
@@ -94,7 +95,7 @@ const nemesis = (
     const { journal } = context;
     const coordinator = await findCoordinator(context);
     if (coordinator === null) return null;
-    return duringCommits(context, coordinator.node, async () => {
+    return duringCommits(context, coordinator, async () => {
       await sleep(delayMs);
       const beganMs = journal.now();
       const fault = await strike(context, coordinator.node);

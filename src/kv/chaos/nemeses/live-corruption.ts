@@ -47,7 +47,7 @@ export const LIVE_CORRUPTION: Nemesis = {
     // The published build of LevelDB verifies no checksums, and the guarantee does not apply to it.
     if ((await metricOf(context, node, 'quorate_leveldb_patched')) !== 1 || !(await compact(context, node, home)))
       return null;
-    return duringCommits(context, node, async () => {
+    return duringCommits(context, coordinator, async () => {
       await sleep(DECIDING_MS);
       // Without replies, the decision stays open until the node has read a damaged block.
       await testbed.links.set(toward(node, testbed.ids), { cut: true });
