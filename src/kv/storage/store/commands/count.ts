@@ -57,7 +57,7 @@ export async function countPage(
     const counted =
       outside === null
         ? await countRows(snapshot, isServed, request)
-        : { keys: servedKeys - outside.filter(isServed).length, end: end ?? RESERVED_START };
+        : { keys: servedKeys - outside.filter(isServed).length, end: Buffer.from(end ?? RESERVED_START) };
     const expiring = due
       .filter(isServed)
       .map(({ key }) => ({ ...BLANK_RECORD, key: subjectOfExpiry(key), expiresMs: timeOfExpiry(key) }))
