@@ -7,7 +7,10 @@ export const DISK_FULL: Nemesis = {
   needs: ['small disks'],
   async inject({ testbed, monitor, random }) {
     const disks = testbed.disks!;
-    const victim = random.pick(testbed.ids);
+    // A new node that cannot write its first files refuses to start, which would count as a crash.
+    const joined = testbed.ids.filter((id) => monitor.view?.nodes.some((node) => node.id === id));
+    if (joined.length === 0) return null;
+    const victim = random.pick(joined);
     const directory = testbed.dataDir(victim);
     // The fault may be over before a poll shows it.
     monitor.noteShortOfSpace();
