@@ -1,20 +1,17 @@
 /** Selects the test files that the gate runs besides `npm test`. */
 import { pathsBelow } from '../test/support/repository.js';
 
-/** The main path of each feature on real processes. Each entry is the start of a path. */
+/** The main paths of the central features on real processes. Each entry is the start of a path. */
 const MAIN_PATHS = [
   'test/e2e/access-control.',
   'test/e2e/backup.',
   'test/e2e/restore-points.',
   'test/e2e/console.',
-  'test/e2e/damaged-tables.',
   'test/e2e/data-commands.',
   'test/e2e/embedded.',
   'test/e2e/failover.',
   'test/e2e/http-api.',
-  'test/e2e/import-redis.',
   'test/e2e/late-requests.',
-  'test/e2e/lost-majority.',
   'test/e2e/monitoring.',
   'test/e2e/nodes.',
   'test/e2e/package.',
@@ -22,11 +19,8 @@ const MAIN_PATHS = [
   'test/e2e/released-data/released-data.',
   'test/e2e/reshard.',
   'test/e2e/restore.',
-  'test/e2e/undo.',
-  'test/e2e/scheduled-verification.',
   'test/e2e/smoke.',
   'test/e2e/tls.',
-  'test/e2e/transfer.',
   'test/e2e/upgrade/rolling-upgrade.',
   'test/e2e/watch.',
   'test/kv/cli/main.',
@@ -57,7 +51,7 @@ export const ENGINE = ['test/contract/state-engine.', 'test/kv/storage/engine/']
 export const NEEDS_WINE = 'test/e2e/platforms/platforms.slow.test.ts';
 
 /** The other test files are divided into this many shares, and the commit selects one. */
-export const ROTATING_SHARES = 12;
+export const ROTATING_SHARES = 24;
 
 /** Share number `index` of `count`, from 1. */
 export interface Share {

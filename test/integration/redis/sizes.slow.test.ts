@@ -181,7 +181,9 @@ describe('a large collection', () => {
     await client.call(['sadd', 's', ...keys(2_000)]);
     for (const [i, each] of clients.entries()) {
       for (const _ of times(3, Number)) expect(await each.call('sismember s k7')).toBe(1);
-      expect(redis.listener(`n${i + 1}`).executor.store.counts).toMatchObject({ miss: 1, hit: 2 });
+      // The node that has written the set need not fetch it.
+      const miss = each === client ? 0 : 1;
+      expect(redis.listener(`n${i + 1}`).executor.store.counts).toMatchObject({ miss, hit: 3 - miss });
     }
     await client.call('srem s k7');
     for (const each of clients) expect(await each.call('sismember s k7')).toBe(0);

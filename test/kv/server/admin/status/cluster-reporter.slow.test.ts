@@ -68,7 +68,7 @@ async function bytesFor(controller: MemoryController): Promise<number> {
     removedIds: { running: () => [] },
     levels: { supported: 1, min: 1 },
     automation: () => ({ obstacles: [], irreplaceable: new Map() }),
-    outages: { locks: { all: [] } },
+    outages: { locks: { all: [], ranges: [] } },
     diskSpace: { isNearlyFull: () => false, acceptsWrites: () => true },
     controllerNodes: () => ['n1'],
   } as unknown as AdminContext);
