@@ -66,6 +66,7 @@ describe('a dry run', () => {
         {
           shard: 's1',
           weight: 1,
+          weight_before: 1,
           excluded: false,
           slots_before: 8_192,
           slots_after: 8_182,
@@ -77,6 +78,7 @@ describe('a dry run', () => {
         {
           shard: 's2',
           weight: 1,
+          weight_before: 1,
           excluded: false,
           slots_before: 8_192,
           slots_after: 8_202,
@@ -208,7 +210,8 @@ describe('a reshard by bytes', () => {
     const total = before.reduce((a, b) => a + b, 0);
     const planned = await dryRun(cluster, { shards: 3, by: 'bytes' });
     const done = await runPlan(cluster, { shards: 3, by: 'bytes' });
-    expect(done).toMatchObject({ state: 'done', by: 'bytes', balance: planned.balance });
+    const balance = planned.balance!.map(({ weight_before: _, ...share }) => share);
+    expect(done).toMatchObject({ state: 'done', by: 'bytes', balance });
     expect(done.moves.map(({ slots }) => slots)).toEqual(planned.moves.map(({ slots }) => slots));
     const largest = Math.max(...cluster.controller().slotStats(done.id)!.bytes);
     for (const held of totals(cluster, 'bytes')) expect(Math.abs(held - total / 3)).toBeLessThanOrEqual(largest);
