@@ -210,8 +210,8 @@ export class RangeCache {
   }
 
   /**
-   * Drops a block whose rows are being deleted, except for the interval before its first row. Whoever deletes the first
-   * keys of a range again and again would otherwise make the engine step over all earlier deletions for each read.
+   * Evicts a block's rows, but remembers that the key range before its first row is empty. When a range is deleted
+   * page by page, each read would otherwise make the engine skip the tombstones of all earlier pages.
    */
   #keepGap(block: Block): void {
     if (block.data.length === 0) return;
