@@ -30,7 +30,7 @@ const MAX_VALUE_BYTES = 8 * 1024;
 const MAX_UNMAPPED_CALLS = 8;
 const MAP_WAIT_MS = 250;
 /** Calls with a shorter timeout are sent at once, because waiting for a batch could use up their time. */
-const MIN_TIMEOUT_MS = 500;
+export const MIN_TIMEOUT_MS = 500;
 /** How long to send single requests after a node has rejected a batch, as it does during an upgrade. */
 const SUSPEND_MS = 10_000;
 
@@ -94,7 +94,8 @@ export class Coalescer {
   readonly #queues = new Map<string, Queue>();
   #unmapped = 0;
   #mapWait: Promise<void> | null = null;
-  #suspendedUntilMs = Number.NEGATIVE_INFINITY;
+  /** A node of release 0.6.0 rejects only unordered batches, which must not suspend the others. */
+  readonly #suspendedUntilMs = { ordered: Number.NEGATIVE_INFINITY, unordered: Number.NEGATIVE_INFINITY };
 
   constructor(dispatcher: Dispatcher, directory: LeaderDirectory, clock: ClientClock) {
     this.#dispatcher = dispatcher;
@@ -110,7 +111,8 @@ export class Coalescer {
       plan.avoid === null &&
       plan.nominalMs >= MIN_TIMEOUT_MS &&
       (call.body?.length ?? 0) <= MAX_VALUE_BYTES;
-    if (!eligible || sinceMs < this.#suspendedUntilMs) return this.#dispatcher.attempt(call, plan);
+    const isSuspended = sinceMs < this.#suspendedUntilMs[call.isUnordered ? 'unordered' : 'ordered'];
+    if (!eligible || isSuspended) return this.#dispatcher.attempt(call, plan);
     return new Promise((resolve) => {
       const waiting = { call, plan, sinceMs, resolve };
       const shard = this.#directory.shardOf(call.slot!);
@@ -215,7 +217,8 @@ export class Coalescer {
     unsubscribe();
     if (classifyAttempt(attempt)?.retry === 'never') {
       // Nothing was applied, and the cause may lie with the node or with just one of the calls.
-      this.#suspendedUntilMs = this.#clock.monotonicMs() + SUSPEND_MS;
+      const order = all.some(({ call }) => call.isUnordered) ? 'unordered' : 'ordered';
+      this.#suspendedUntilMs[order] = this.#clock.monotonicMs() + SUSPEND_MS;
       for (const waiting of all) void this.#sendAlone(waiting);
       return;
     }

@@ -11,11 +11,13 @@ import {
   keyBytes,
   type ValueInput,
 } from '../arguments.js';
+import { OutcomeUnknown, QuorateError } from '../errors.js';
 import type {
   AppendOptions,
   CallOptions,
   ExpiryOptions,
   IncrOptions,
+  IncrResult,
   OperationResults,
   PutOptions,
   ReadOptions,
@@ -44,8 +46,19 @@ export type BatchResults<Ops extends readonly BatchOperation[]> = {
 
 /** Operations in flight at once, so that a large batch does not overload the cluster. */
 const WINDOW = 1_000;
+/** Equal increments of one key in flight at once. An outage can leave that many with an unknown outcome. */
+const MAX_EQUAL_INCREMENTS = 64;
 
-function prepare(calls: KeyCalls, operation: BatchOperation): () => Promise<unknown> {
+type Settled = PromiseSettledResult<unknown>;
+
+interface Step {
+  /** The index in the batch. */
+  readonly position: number;
+  readonly operation: BatchOperation;
+  readonly send: (isUnordered?: boolean) => Promise<unknown>;
+}
+
+function prepare(calls: KeyCalls, operation: BatchOperation): Step['send'] {
   switch (operation.op) {
     case 'get':
     case 'delete': {
@@ -72,23 +85,71 @@ function prepare(calls: KeyCalls, operation: BatchOperation): () => Promise<unkn
   }
 }
 
+/** Compares everything but the keys. */
+const isEqual = (a: BatchOperation, b: BatchOperation): boolean =>
+  (Object.keys({ ...a, ...b }) as (keyof BatchOperation)[]).every((name) => name === 'key' || a[name] === b[name]);
+
+/** Returns the step at `start` and, if it is an increment, the equal ones that follow it. */
+function equalSteps(calls: KeyCalls, steps: readonly Step[], start: number): Step[] {
+  const { operation } = steps[start]!;
+  const limit = operation.op === 'incr' && calls.mayShareCommit(operation) ? MAX_EQUAL_INCREMENTS : 1;
+  const next = steps.slice(start, start + limit);
+  const end = next.findIndex((step, i) => i > 0 && !isEqual(operation, step.operation));
+  return end < 0 ? next : next.slice(0, end);
+}
+
+const settle = ({ send }: Step, isUnordered = false): Promise<Settled> =>
+  send(isUnordered).then(
+    (value) => ({ status: 'fulfilled', value }),
+    (reason: unknown) => ({ status: 'rejected', reason }),
+  );
+
+/**
+ * Runs equal increments at once, so that they share a commit. They are interchangeable, so it is enough to return the
+ * results in an order that sending them one by one could have produced:
+ *
+ * 1. Those with an unknown outcome, which may take effect at any later time.
+ * 2. Those that succeeded, by revision.
+ * 3. Those that had no effect. A rejection has no revision to place it by, so they are sent again, one by one.
+ */
+async function runAtOnce(steps: readonly Step[]): Promise<Settled[]> {
+  const unknown: Settled[] = [];
+  const succeeded: PromiseFulfilledResult<unknown>[] = [];
+  const rejected: Step[] = [];
+  for (const [i, result] of (await Promise.all(steps.map((step) => settle(step, true)))).entries()) {
+    if (result.status === 'fulfilled') succeeded.push(result);
+    else if (result.reason instanceof QuorateError && !(result.reason instanceof OutcomeUnknown))
+      rejected.push(steps[i]!);
+    else unknown.push(result);
+  }
+  const revisionOf = ({ value }: PromiseFulfilledResult<unknown>): bigint => BigInt((value as IncrResult).revision);
+  const results = [...unknown, ...succeeded.sort((a, b) => Number(revisionOf(a) - revisionOf(b)))];
+  for (const step of rejected) results.push(await settle(step));
+  return results;
+}
+
+/** Runs the steps on one key. Each waits for the previous one, because a retry could otherwise reorder the two. */
+async function runInOrder(calls: KeyCalls, steps: readonly Step[], results: Settled[]): Promise<void> {
+  for (let at = 0; at < steps.length;) {
+    const equal = equalSteps(calls, steps, at);
+    for (const result of equal.length > 1 ? await runAtOnce(equal) : [await settle(equal[0]!)])
+      results[steps[at++]!.position] = result;
+  }
+}
+
 export async function runBatch(calls: KeyCalls, ops: readonly BatchOperation[], options: CallOptions) {
   checkType('operations', ops, ['Array']);
   checkOptions(options, CALL_OPTIONS);
-  const prepared = ops.map((operation) => ({
-    send: prepare(calls, { ...options, ...operation }),
-    key: keyBytes(operation.key).toString('latin1'),
-  }));
-  const results: PromiseSettledResult<unknown>[] = [];
+  const steps = ops.map((own, position) => {
+    const operation = { ...options, ...own };
+    return { position, operation, send: prepare(calls, operation), key: keyBytes(own.key).toString('latin1') };
+  });
+  const results: Settled[] = Array.from({ length: ops.length });
   for (let start = 0; start < ops.length; start += WINDOW) {
-    const latest = new Map<string, Promise<unknown>>();
-    const window = prepared.slice(start, start + WINDOW).map(({ send, key }) => {
-      // Waits for the key's previous operation, because a retry could otherwise reorder the two.
-      const result = latest.get(key)?.then(send, send) ?? send();
-      latest.set(key, result);
-      return result;
-    });
-    results.push(...(await Promise.allSettled(window)));
+    const byKey = new Map<string, Step[]>();
+    for (const step of steps.slice(start, start + WINDOW))
+      if (!byKey.get(step.key)?.push(step)) byKey.set(step.key, [step]);
+    await Promise.all([...byKey.values()].map((own) => runInOrder(calls, own, results)));
     options.signal?.throwIfAborted();
   }
   return results;

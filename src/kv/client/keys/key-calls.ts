@@ -12,6 +12,7 @@ import {
   type ValueInput,
 } from '../arguments.js';
 import type { Call } from '../calls/call.js';
+import { MIN_TIMEOUT_MS } from '../calls/coalescer.js';
 import type { ClientContext } from '../context.js';
 import { hasCode } from '../errors.js';
 import { readOperation } from '../responses.js';
@@ -100,10 +101,17 @@ export class KeyCalls implements Record<OpName, unknown> {
     return this.#sender('append', writeCall(this.#context, operations.append(log, value, options), options), options);
   }
 
+  /** True if concurrent writes of one key with these options go in one request, and each is retried safely. */
+  mayShareCommit({ idempotencyKey, timeoutMs = this.#context.timeoutMs }: IdempotentOptions): boolean {
+    const hasRandomKey = typeof idempotencyKey !== 'string' && idempotencyKey !== false;
+    return this.#context.coalesce && hasRandomKey && timeoutMs >= MIN_TIMEOUT_MS;
+  }
+
   #sender<Op extends keyof OperationResults>(op: Op, call: Call, options: CallOptions) {
-    return async (): Promise<OperationResults[Op]> => {
+    return async (isUnordered = false): Promise<OperationResults[Op]> => {
+      const sent = isUnordered ? { ...call, isUnordered } : call;
       try {
-        return await this.#context.caller.call(call, options, (response) => readOperation(op, response));
+        return await this.#context.caller.call(sent, options, (response) => readOperation(op, response));
       } catch (error) {
         if (!NULL_IF_MISSING[op] || !hasCode(error, 'key_not_found')) throw error;
         return null as OperationResults[Op];
