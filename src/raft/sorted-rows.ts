@@ -1,5 +1,5 @@
 /** Reads ranges from rows in memory, alone or on top of an engine. */
-import { asBuffer } from './byte-reader.js';
+import { asBuffer, compareBytes } from './byte-reader.js';
 import type { EngineOp, EngineRange, EngineRow, EngineSnapshot } from './ports.js';
 
 export interface Row {
@@ -32,7 +32,7 @@ export function countWhile<T>(sorted: readonly T[], isBefore: (item: T) => boole
 
 /** The position of the first of the sorted rows whose key is at least `key`. */
 export const firstAtLeast = (rows: readonly Row[], key: Uint8Array): number =>
-  countWhile(rows, (row) => row.key.compare(key) < 0);
+  countWhile(rows, (row) => compareBytes(row.key, key) < 0);
 
 /** Returns the rows that are not deleted, up to the limits of the range. */
 export function takeRange(rows: Iterable<Row>, { limit = Infinity, maxBytes = Infinity }: EngineRange): EngineRow[] {
@@ -45,6 +45,21 @@ export function takeRange(rows: Iterable<Row>, { limit = Infinity, maxBytes = In
     if (taken.push({ key, value }) >= limit || bytes >= maxBytes) break;
   }
   return taken;
+}
+
+/** Merges sorted rows with the sorted changes that replace some of them. */
+function merge(rows: readonly Row[], changes: readonly Row[]): Row[] {
+  const merged: Row[] = [];
+  let next = 0;
+  for (const row of rows) {
+    let order = -1;
+    while (order < 0 && next < changes.length) {
+      order = compareBytes(changes[next]!.key, row.key);
+      if (order <= 0) merged.push(changes[next++]!);
+    }
+    if (order !== 0) merged.push(row);
+  }
+  return merged.concat(changes.slice(next));
 }
 
 /** Reads a range of `base` as if the sorted `changes` had been written to it. */
@@ -62,8 +77,7 @@ export async function rangeWith(
     const [from, to] = range.reverse ? [last ?? gte, lt] : [gte, last ? Buffer.concat([last, Buffer.of(0)]) : lt];
     const changed = changes.slice(firstAtLeast(changes, from), firstAtLeast(changes, to));
     if (changed.length === 0 && rows.length === 0) return page;
-    const kept = page.filter(({ key }) => changed[firstAtLeast(changed, key)]?.key.equals(key) !== true);
-    const merged = [...changed, ...kept].sort((a, b) => a.key.compare(b.key));
+    const merged = merge(range.reverse ? page.toReversed() : page, changed);
     for (const row of takeRange(range.reverse ? merged.reverse() : merged, { gte, lt, limit, maxBytes })) {
       rows.push(row);
       limit--;
@@ -81,6 +95,6 @@ export function snapshotWith(ops: readonly EngineOp[], snapshot: EngineSnapshot)
   if (ops.length === 0) return snapshot;
   const changes = ops
     .map(({ key, value }) => ({ key: asBuffer(key), value: value && asBuffer(value) }))
-    .sort((a, b) => a.key.compare(b.key));
+    .sort((a, b) => compareBytes(a.key, b.key));
   return { range: (range) => rangeWith(changes, (part) => snapshot.range(part), range), close: () => snapshot.close() };
 }

@@ -7,6 +7,7 @@
  * A view request seals the open batch. The engine snapshot is taken after that batch is written and before the next.
  */
 import { crc32c } from '../../../crc.js';
+import { compareBytes } from '../../byte-reader.js';
 import type { ConfState, Index, Term } from '../../core/index.js';
 import type {
   EngineOp,
@@ -17,11 +18,12 @@ import type {
   StateEngine,
   ViewableRows,
 } from '../../ports.js';
-import { nameOf, snapshotWith } from '../../sorted-rows.js';
+import { snapshotWith } from '../../sorted-rows.js';
 import { asError, ReplicaCorruptError } from '../context/corruption.js';
 import { RangeCache } from './range-cache.js';
 import { RangePreloads } from './range-preloads.js';
 import type { RowCache } from './row-cache.js';
+import { type HashedRow, RowMap } from './row-map.js';
 import { RowReader } from './row-reader.js';
 import type { TermHistory } from './term-history.js';
 
@@ -39,8 +41,7 @@ export interface AppliedMeta {
   readonly terms?: TermHistory | undefined;
 }
 
-interface Op extends EngineOp {
-  readonly key: Uint8Array;
+interface Op extends EngineOp, HashedRow {
   value: Uint8Array | null;
 }
 
@@ -48,7 +49,7 @@ type ViewCallback = (snapshot: EngineSnapshot | null) => void;
 
 interface EngineBatch {
   readonly ops: Op[];
-  readonly byName: Map<string, Op>;
+  readonly byKey: RowMap<Op>;
   readonly views: ViewCallback[];
   bytes: number;
   meta: AppliedMeta | null;
@@ -59,7 +60,7 @@ interface SettledWaiter {
   readonly resolve: () => void;
 }
 
-const newBatch = (): EngineBatch => ({ ops: [], byName: new Map(), views: [], bytes: 0, meta: null });
+const newBatch = (): EngineBatch => ({ ops: [], byKey: new RowMap(), views: [], bytes: 0, meta: null });
 
 /** Configurations and term histories are written with every batch but rarely change. */
 const jsonTexts = new WeakMap<object, string>();
@@ -139,7 +140,7 @@ export class AppliedState implements ViewableRows {
     this.loader = new RowReader(
       { get: (key) => engine.get(key), getMany: (keys) => track(engine.getMany(keys)) },
       cache,
-      (name) => this.#buffered(name),
+      (key, hash) => this.#buffered(key, hash),
     );
     this.#ranges = new RangeCache(cache.blocks);
     this.#pace = pace;
@@ -167,13 +168,13 @@ export class AppliedState implements ViewableRows {
     return this.loader.peek(key, readAhead);
   }
 
-  #buffered(name: string): Op | undefined {
-    return this.#open.byName.get(name) ?? this.#sealedOp(name) ?? this.#inFlight?.byName.get(name);
+  #buffered(key: Uint8Array, hash: number): Op | undefined {
+    return this.#open.byKey.get(key, hash) ?? this.#sealedOp(key, hash) ?? this.#inFlight?.byKey.get(key, hash);
   }
 
-  #sealedOp(name: string): Op | undefined {
+  #sealedOp(key: Uint8Array, hash: number): Op | undefined {
     for (let i = this.#sealed.length - 1; i >= 0; i--) {
-      const op = this.#sealed[i]!.byName.get(name);
+      const op = this.#sealed[i]!.byKey.get(key, hash);
       if (op !== undefined) return op;
     }
     return undefined;
@@ -191,20 +192,20 @@ export class AppliedState implements ViewableRows {
     const first = key[0];
     if (first === undefined || first === 0x00 || first === 0xff)
       throw new Error('invariant: a state machine wrote a row outside of its range');
-    const name = nameOf(key);
-    this.loader.written(key, name, value);
-    this.#ranges.written(key, name, value);
-    this.#preloads.written(name);
+    const hash = this.loader.hashOf(key);
+    this.loader.written(key, hash, value);
+    this.#ranges.written(key, value);
+    this.#preloads.written(key);
     const open = this.#open;
-    const op = open.byName.get(name);
+    const op = open.byKey.get(key, hash);
     if (op !== undefined) {
       open.bytes += (value?.length ?? 0) - (op.value?.length ?? 0);
       op.value = value;
       return;
     }
-    const fresh: Op = { key, value };
+    const fresh: Op = { key, hash, value };
     open.ops.push(fresh);
-    open.byName.set(name, fresh);
+    open.byKey.add(fresh);
     open.bytes += key.length + (value?.length ?? 0);
   }
 
@@ -238,14 +239,15 @@ export class AppliedState implements ViewableRows {
 
   /** Returns the latest change to each row of the range that the engine has not completed. */
   #unwritten({ gte, lt }: EngineRange): EngineOp[] {
-    const [from, to] = [nameOf(gte), nameOf(lt)];
-    const latest = new Map<string, EngineOp>();
+    const latest: EngineOp[] = [];
     for (const batch of [this.#inFlight, ...this.#sealed, this.#open]) {
-      batch?.byName.forEach((op, name) => {
-        if (name >= from && name < to) latest.set(name, op);
-      });
+      for (const op of batch?.ops ?? []) {
+        const { key, hash } = op;
+        if (compareBytes(key, gte) >= 0 && compareBytes(key, lt) < 0 && this.#buffered(key, hash) === op)
+          latest.push(op);
+      }
     }
-    return [...latest.values()];
+    return latest;
   }
 
   view(taken: ViewCallback): void {
@@ -312,8 +314,7 @@ export class AppliedState implements ViewableRows {
     const batch = this.#sealed.shift() ?? this.#seal();
     const meta = batch.meta!;
     this.#inFlight = batch;
-    batch.ops.push({ key: META_KEY, value: encodeMeta(meta) });
-    this.#track(this.engine.write(batch.ops)).then(
+    this.#track(this.engine.write([...batch.ops, { key: META_KEY, value: encodeMeta(meta) }])).then(
       () => {
         this.#inFlight = null;
         this.#written = meta;

@@ -190,12 +190,16 @@ export class RangeCache {
     this.#pool.evict();
   }
 
-  /** Must be called for every write. `name` is the result of `nameOf`. */
-  written(key: Uint8Array, name: string, whole: Uint8Array | null): void {
+  /** Must be called for every write. */
+  written(key: Uint8Array, whole: Uint8Array | null): void {
+    const blocks = this.#blocks;
+    // Most writes are to index rows, which sort after all that is cached. Their first byte shows that without a string.
+    const lastByte = blocks.length === 0 ? -1 : blocks[blocks.length - 1]!.to.charCodeAt(0);
+    if (this.#fills.length === 0 && key[0]! > lastByte) return;
+    const name = nameOf(key);
     for (const { from, to, written } of this.#fills) {
       if (name >= from && name < to && written.length < MAX_CONCURRENT_WRITES) written.push(name);
     }
-    const blocks = this.#blocks;
     if (blocks.length === 0 || name >= blocks[blocks.length - 1]!.to) return;
     const block = blocks[this.#firstWhere(({ to }) => to > name)]!;
     if (name < block.from) return;

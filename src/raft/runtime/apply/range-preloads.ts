@@ -41,9 +41,10 @@ export class RangePreloads {
     return preload;
   }
 
-  /** Must be called for every write. `name` is the result of `nameOf`. */
-  written(name: string): void {
+  /** Must be called for every write. */
+  written(key: Uint8Array): void {
     if (this.#current.size === 0) return;
+    const name = nameOf(key);
     for (const preload of this.#current) if (name >= preload.from && name < preload.to) preload.release();
   }
 }

@@ -60,13 +60,13 @@ export class RowCache {
     return this.#scopes++;
   }
 
-  has(scope: number, key: Uint8Array): boolean {
-    return this.#find(scope, key) >= 0;
+  has(scope: number, key: Uint8Array, hash = hashOf(scope, key)): boolean {
+    return this.#find(scope, key, hash) >= 0;
   }
 
   /** Returns a copy of the value, null if the row is known not to exist, or undefined on a miss. */
-  get(scope: number, key: Uint8Array): Buffer | null | undefined {
-    const slot = this.#find(scope, key);
+  get(scope: number, key: Uint8Array, hash = hashOf(scope, key)): Buffer | null | undefined {
+    const slot = this.#find(scope, key, hash);
     if (slot < 0) return undefined;
     const at = this.#offsetOf(slot);
     const length = this.#words[(at >> 2) + 2]!;
@@ -79,7 +79,7 @@ export class RowCache {
 
   /** Returns a view of the value in the ring. An old row counts as a miss, so that `get` keeps it from being evicted. */
   borrow(scope: number, key: Uint8Array): Buffer | undefined {
-    const slot = this.#find(scope, key);
+    const slot = this.#find(scope, key, hashOf(scope, key));
     if (slot < 0 || this.#isOld(slot)) return undefined;
     const at = this.#offsetOf(slot);
     const [from, length] = [at + HEADER_BYTES + key.length, this.#words[(at >> 2) + 2]!];
@@ -91,8 +91,7 @@ export class RowCache {
   }
 
   /** Adds a row's current value. */
-  fill(scope: number, key: Uint8Array, value: Uint8Array | null): void {
-    const hash = hashOf(scope, key);
+  fill(scope: number, key: Uint8Array, value: Uint8Array | null, hash = hashOf(scope, key)): void {
     if (this.#find(scope, key, hash) >= 0 || this.#defer(key)) return;
     const first = this.#bucketOf(hash);
     let oldest = first;
@@ -104,8 +103,8 @@ export class RowCache {
   }
 
   /** Updates a row if it is cached. Writes alone do not populate the cache. */
-  update(scope: number, key: Uint8Array, value: Uint8Array | null): void {
-    const slot = this.#find(scope, key);
+  update(scope: number, key: Uint8Array, value: Uint8Array | null, hash = hashOf(scope, key)): void {
+    const slot = this.#find(scope, key, hash);
     if (slot < 0) return;
     const at = this.#offsetOf(slot);
     if ((value?.length ?? ABSENT) <= this.#words[(at >> 2) + 2]!) this.#setValue(at, key, value);
@@ -118,7 +117,7 @@ export class RowCache {
   }
 
   /** Returns the row's index slot, or -1. */
-  #find(scope: number, key: Uint8Array, hash = hashOf(scope, key)): number {
+  #find(scope: number, key: Uint8Array, hash: number): number {
     const first = this.#bucketOf(hash);
     for (let slot = first; slot < first + WAYS; slot++) {
       if (this.#hashes[slot] !== hash || this.#head - this.#positions[slot]! > this.#ring.length) continue;
@@ -166,7 +165,7 @@ export class RowCache {
 }
 
 /** FNV-1a, folded to 31 bits. Keys chosen to collide only evict each other. */
-function hashOf(scope: number, key: Uint8Array): number {
+export function hashOf(scope: number, key: Uint8Array): number {
   let hash = Math.imul(scope + 1, 0x9e3779b1);
   if (key.length >= LONG_KEY_BYTES) hash ^= crc32c(key);
   else for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key[i]!, 0x01000193);

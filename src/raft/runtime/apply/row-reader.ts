@@ -10,10 +10,10 @@
  */
 import { asBuffer } from '../../byte-reader.js';
 import type { EngineOp, RowLoader, RowPins, RowUser, StateEngine } from '../../ports.js';
-import { nameOf } from '../../sorted-rows.js';
 import { asError, EngineReadError, isCorruption } from '../context/corruption.js';
 import { type LoadListener, LoadQueue } from './load-queue.js';
-import type { RowCache } from './row-cache.js';
+import { hashOf, type RowCache } from './row-cache.js';
+import { type HashedRow, RowMap } from './row-map.js';
 
 const MAX_PREFETCHED_ROWS = 8_192;
 /** Bounds the pinned values. Any others are read again when needed, by then from the operating system's cache. */
@@ -23,9 +23,7 @@ const LARGE_ROWS_AT_ONCE = { log: 16, query: 4 } as const;
 /** Aborts a query. Shared, because capturing a stack costs more than the query. */
 const NOT_IN_MEMORY = new Error('a row is not in memory');
 
-interface PinnedRow {
-  readonly key: Uint8Array;
-  readonly name: string;
+interface PinnedRow extends HashedRow {
   /** Null if the row does not exist, undefined if it is not in memory. */
   value: Uint8Array | null | undefined;
   /** The row is dropped when this reaches 0. A load in progress counts as one pin. */
@@ -53,10 +51,10 @@ export class RowReader implements RowLoader {
   readonly #engine: Pick<StateEngine, 'get'>;
   readonly #cache: RowCache;
   readonly #scope: number;
-  readonly #buffered: (name: string) => EngineOp | undefined;
+  readonly #buffered: (key: Uint8Array, hash: number) => EngineOp | undefined;
   readonly #queues: Readonly<Record<RowUser, Queues>>;
   #isLarge = (_key: Uint8Array): boolean => false;
-  #pinned = new Map<string, PinnedRow>();
+  #pinned = new RowMap<PinnedRow>();
   #pinnedBytes = 0;
   /** Receives the keys that the running query lacks. Null outside of queries. */
   #missing: Uint8Array[] | null = null;
@@ -65,7 +63,7 @@ export class RowReader implements RowLoader {
   constructor(
     engine: Pick<StateEngine, 'get' | 'getMany'>,
     cache: RowCache,
-    buffered: (name: string) => EngineOp | undefined,
+    buffered: (key: Uint8Array, hash: number) => EngineOp | undefined,
   ) {
     this.#engine = engine;
     this.#cache = cache;
@@ -89,19 +87,25 @@ export class RowReader implements RowLoader {
     this.#isLarge = isLarge;
   }
 
+  /** Returns the hash that `written` takes, and that `buffered` receives. */
+  hashOf(key: Uint8Array): number {
+    return hashOf(this.#scope, key);
+  }
+
   get(key: Uint8Array): Buffer | undefined {
-    const cached = this.#cache.get(this.#scope, key);
+    const hash = this.hashOf(key);
+    const cached = this.#cache.get(this.#scope, key, hash);
     if (cached !== undefined) return cached ?? undefined;
     const value = this.peek(key);
-    this.#cache.fill(this.#scope, key, value ?? null);
+    this.#cache.fill(this.#scope, key, value ?? null, hash);
     return value;
   }
 
   peek(key: Uint8Array, readAhead?: () => Uint8Array[]): Buffer | undefined {
-    const name = nameOf(key);
-    const value = this.#inMemory(key, name);
+    const hash = this.hashOf(key);
+    const value = this.#inMemory(key, hash);
     if (value !== undefined) return value === null ? undefined : asBuffer(value);
-    if (this.#missing !== null && this.#pinned.get(name)?.waiters !== null) {
+    if (this.#missing !== null && this.#pinned.get(key, hash)?.waiters !== null) {
       this.#missing.push(key, ...(readAhead?.() ?? []));
       throw NOT_IN_MEMORY;
     }
@@ -112,15 +116,15 @@ export class RowReader implements RowLoader {
     }
   }
 
-  #inMemory(key: Uint8Array, name: string): Uint8Array | null | undefined {
-    const value = (this.#pinned.get(name) ?? this.#buffered(name))?.value;
-    return value === undefined ? this.#cache.get(this.#scope, key) : value;
+  #inMemory(key: Uint8Array, hash: number): Uint8Array | null | undefined {
+    const value = (this.#pinned.get(key, hash) ?? this.#buffered(key, hash))?.value;
+    return value === undefined ? this.#cache.get(this.#scope, key, hash) : value;
   }
 
   /** Must be called for every write. */
-  written(key: Uint8Array, name: string, value: Uint8Array | null): void {
-    this.#cache.update(this.#scope, key, value);
-    const row = this.#pinned.get(name);
+  written(key: Uint8Array, hash: number, value: Uint8Array | null): void {
+    this.#cache.update(this.#scope, key, value, hash);
+    const row = this.#pinned.get(key, hash);
     if (row !== undefined) row.value = value;
   }
 
@@ -143,8 +147,9 @@ export class RowReader implements RowLoader {
     if (keys === null) return;
     this.#cache.deferred = null;
     for (const key of keys) {
-      const value = this.#cache.get(this.#scope, key) === undefined ? this.#inMemory(key, nameOf(key)) : undefined;
-      if (value !== undefined) this.#cache.fill(this.#scope, key, value);
+      const hash = this.hashOf(key);
+      const value = this.#cache.get(this.#scope, key, hash) === undefined ? this.#inMemory(key, hash) : undefined;
+      if (value !== undefined) this.#cache.fill(this.#scope, key, value, hash);
     }
   }
 
@@ -193,13 +198,13 @@ export class RowReader implements RowLoader {
   }
 
   #acquire(key: Uint8Array, user: RowUser): PinnedRow {
-    const name = nameOf(key);
-    let row = this.#pinned.get(name);
+    const hash = this.hashOf(key);
+    let row = this.#pinned.get(key, hash);
     if (row === undefined) {
-      const value = this.#inMemory(key, name);
+      const value = this.#inMemory(key, hash);
       row = {
         key,
-        name,
+        hash,
         value,
         pinCount: 0,
         loadedBytes: 0,
@@ -208,7 +213,7 @@ export class RowReader implements RowLoader {
         isForLog: false,
         waiters: null,
       };
-      this.#pinned.set(name, row);
+      this.#pinned.add(row);
       if (value === undefined) this.#startLoad(row, user);
     } else if (user === 'log' && row.waiters !== null && !row.isForLog) {
       this.#enqueue(row, user);
@@ -219,11 +224,11 @@ export class RowReader implements RowLoader {
 
   #release(row: PinnedRow): void {
     if (--row.pinCount > 0) return;
-    if (row.isPrefetched && row.value !== undefined) this.#cache.fill(this.#scope, row.key, row.value);
+    if (row.isPrefetched && row.value !== undefined) this.#cache.fill(this.#scope, row.key, row.value, row.hash);
     this.#pinnedBytes -= row.loadedBytes;
-    this.#pinned.delete(row.name);
+    this.#pinned.delete(row);
     // Keeps the map in the young generation (docs/design/raft.md, "Garbage collection").
-    if (this.#pinned.size === 0) this.#pinned = new Map();
+    if (this.#pinned.size === 0) this.#pinned = new RowMap();
   }
 
   #startLoad(row: PinnedRow, user: RowUser): void {

@@ -4,7 +4,6 @@ import { expect, it, vi } from 'vitest';
 import { isUnreadable, type StateEngine } from '../../../../src/raft/index.js';
 import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
 import { RowReader } from '../../../../src/raft/runtime/apply/row-reader.js';
-import { nameOf } from '../../../../src/raft/sorted-rows.js';
 
 const MIB = 1024 * 1024;
 const [A, B, OLD, NEW] = [Buffer.from('a'), Buffer.from('b'), Buffer.from('old'), Buffer.from('new')];
@@ -34,7 +33,7 @@ it.each([NEW, null])('prefers a write during the load to the loaded value: %s', 
   const { reader, finish } = open(10_000);
   reader.prefetch(A);
   await turn();
-  reader.written(A, nameOf(A), value);
+  reader.written(A, reader.hashOf(A), value);
   await finish();
   expect(reader.get(A)).toEqual(value ?? undefined);
 });

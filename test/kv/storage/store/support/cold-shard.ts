@@ -49,11 +49,11 @@ export class ColdShard {
         getMany: async (keys) => keys.map((key) => read(key, shard.loads)),
       },
       new RowCache(cacheBytes),
-      (name) => written.get(name),
+      (key) => written.get(nameOf(key)),
     );
     const write = (key: Uint8Array, value: Uint8Array | null): void => {
       written.set(nameOf(key), { key, value });
-      loader.written(key, nameOf(key), value);
+      loader.written(key, loader.hashOf(key), value);
     };
     await shard.machine.open(source.engine, {
       loader,
