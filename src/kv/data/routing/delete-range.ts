@@ -47,7 +47,7 @@ export async function deleteRange(
     if (page.kind === 'failed') return stoppedBy(page.error, count);
     if (context.isCancelled?.()) return stoppedBy(CANCELLED, count);
     next = page.next;
-    const outcomes = await kv.batch(page.items.map(deletionOf), remaining());
+    const outcomes = await kv.batch(page.items.map(deletionOf), { ...remaining(), isUnordered: true });
     count += outcomes.filter(({ kind }) => kind === 'deleted').length;
     const errors = outcomes.flatMap((outcome) => (outcome.kind === 'failed' ? [outcome.error] : []));
     const unknown = errors.find(({ code }) => code === 'outcome_unknown');

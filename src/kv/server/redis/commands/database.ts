@@ -161,7 +161,7 @@ async function deleteAll(session: Session, keys: readonly Listed[], context: Ser
     }),
   );
   while (left.length > 0) {
-    const outcomes = await session.node.kv.batch(left, { ...context, isRepeatable: true });
+    const outcomes = await session.node.kv.batch(left, { ...context, isRepeatable: true, isUnordered: true });
     const errors = outcomes.flatMap((outcome) => (outcome.kind === 'failed' ? [outcome.error] : []));
     if (errors.length === left.length) return errors.find(({ code }) => code !== 'lock_held') ?? errors[0]!;
     // Deletions on an unreachable shard have waited for the whole timeout, and would only do so again.
