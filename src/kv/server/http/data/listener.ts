@@ -67,7 +67,10 @@ export class DataListener {
       } else if (result.kind !== 'aborted') {
         const rejection =
           result.kind === 'too_large' ? bodyTooLarge(request, maxBytes) : fail(result.error.code, result.error.detail);
-        this.#responder.sendAndLinger(call, rejectionResponse(rejection, this.#kv.epoch()));
+        const response = rejectionResponse(rejection, this.#kv.epoch());
+        // An overloaded node accepts new connections slowly, so it keeps one whose body is known to end soon.
+        if (result.kind === 'overloaded') this.#responder.sendDuringBody(call, response, maxBytes);
+        else this.#responder.sendAndLinger(call, response);
       }
     });
   }

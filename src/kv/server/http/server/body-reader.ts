@@ -29,8 +29,8 @@ const STALLED: ApiError = {
 type BodyResult =
   | { readonly kind: 'whole'; readonly body: Buffer; readonly waitedMs: number }
   | { readonly kind: 'too_large' }
-  /** It got no memory, or was ended to free its memory for other requests. */
-  | { readonly kind: 'overloaded'; readonly error: ApiError }
+  /** It got no memory, or has stalled and was ended to free its memory for other requests. */
+  | { readonly kind: 'overloaded' | 'stalled'; readonly error: ApiError }
   /** The client disconnected; no response can be sent. */
   | { readonly kind: 'aborted' };
 
@@ -210,6 +210,6 @@ class BodyReader {
     this.#options.claim.release();
     this.#req.resume();
     if (kind === 'too_large' || kind === 'aborted') this.#done({ kind });
-    else this.#done({ kind: 'overloaded', error: kind === 'stalled' ? STALLED : this.#reservation!.rejection });
+    else this.#done({ kind, error: kind === 'stalled' ? STALLED : this.#reservation!.rejection });
   }
 }

@@ -127,12 +127,17 @@ export class Responder {
     this.#account(call, response.status);
   }
 
-  /** Responds without reading the body. Keeps the connection only if the declared length is at most `keepBytes`. */
+  /** Like `sendDuringBody`, for a body that the client may not have begun to send. */
   sendBeforeBody(call: Call, response: HttpResponse, keepBytes: number): void {
+    if (expectsContinue(call.req)) this.sendAndClose(call, response);
+    else this.sendDuringBody(call, response, keepBytes);
+  }
+
+  /** Responds and discards the body. Keeps the connection only if the declared length is at most `keepBytes`. */
+  sendDuringBody(call: Call, response: HttpResponse, keepBytes: number): void {
     const declaredBytes = declaredLength(call.req);
     const maxBytes = keepsAlive(call.res) ? keepBytes : 0;
-    if (expectsContinue(call.req)) this.sendAndClose(call, response);
-    else if (declaredBytes === null || declaredBytes > maxBytes) this.sendAndLinger(call, response);
+    if (declaredBytes === null || declaredBytes > maxBytes) this.sendAndLinger(call, response);
     else this.send(call, response);
   }
 

@@ -87,6 +87,21 @@ describe.each([false, true])('an upload, chunked: %s,', (chunked) => {
   });
 });
 
+it('keeps the connection of an upload that found no memory', async () => {
+  api.kv.held = [];
+  const held = [upload('k'), upload('k')];
+  await eventually(() => api.kv.held?.length === 2);
+  const socket = await beginUpload(20_000);
+  const response = await afterWaiting(socket.until((text) => text.includes('overloaded')));
+  expect(response).toMatch(/^HTTP\/1.1 429 /);
+  expect(response).not.toMatch(/Connection: close/i);
+  for (const respond of api.kv.held.splice(0)) respond();
+  await Promise.all(held);
+  socket.write(`${'x'.repeat(MIB - 20_000)}GET /livez HTTP/1.1\r\nHost: x\r\n\r\n`);
+  await socket.until((text) => text.includes('HTTP/1.1 200'));
+  expect([api.kv.requests.length, pool().bytes]).toEqual([2, 0]);
+});
+
 it('reserves nothing for a declared length alone, and releases an aborted upload', async () => {
   await beginUpload(100);
   expect(pool().bytes).toBe(0);
