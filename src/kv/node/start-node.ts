@@ -1,6 +1,6 @@
 /** Runs a node on real disks and sockets: opens its resources in order and releases them in reverse. */
 
-import { randomBytes } from 'node:crypto';
+import { randomBytes, randomInt } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { diskSpace, every, isDiskFull, isNearlyFull, isShortOfSpace, type RaftSettings } from '../../raft/index.js';
@@ -337,6 +337,7 @@ function raftSettingsOf(
       16 * MIB,
     ),
     rowCacheBytes: memory.rowCacheBytes,
+    rowHashSeed: randomInt(2 ** 30),
   };
 }
 

@@ -95,7 +95,7 @@ export class ReplicaHost {
     this.disk = new DiskMonitor(options.log, options.engines);
     this.#engines = new GroupEngines(options.engines);
     this.#shared = {
-      rowCache: new RowCache(options.settings.rowCacheBytes),
+      rowCache: new RowCache(options.settings.rowCacheBytes, options.settings.rowHashSeed),
       servedFromDisk: new Map(),
       largeSnapshots: new Map(),
       pauseDetector: new PauseDetector(options.clock, options.settings.heartbeatMs),

@@ -41,10 +41,14 @@ export class RowCache {
    */
   readonly #positions: Float64Array;
   #head: number;
-  #scopes = 0;
+  #scopes: number;
 
-  /** The memory becomes resident as it fills. A size of 0 disables the cache. */
-  constructor(maxBytes: number) {
+  /**
+   * The memory becomes resident as it fills. A size of 0 disables the cache.
+   * @param firstScope below 2^30. The scopes seed the hashes of keys.
+   */
+  constructor(maxBytes: number, firstScope = 0) {
+    this.#scopes = firstScope;
     const bytes = Math.min(maxBytes, MAX_CACHE_BYTES);
     const slots = WAYS * Math.max(1, Math.floor(bytes / CACHE_BYTES_PER_SLOT / WAYS));
     this.blocks = new BlockPool(maxBytes);
@@ -164,7 +168,7 @@ export class RowCache {
   }
 }
 
-/** FNV-1a, folded to 31 bits. Keys chosen to collide only evict each other. */
+/** FNV-1a, folded to 31 bits. Keys with the same hash only evict each other. */
 export function hashOf(scope: number, key: Uint8Array): number {
   let hash = Math.imul(scope + 1, 0x9e3779b1);
   if (key.length >= LONG_KEY_BYTES) hash ^= crc32c(key);

@@ -7,15 +7,9 @@ import { nameOf } from '../../sorted-rows.js';
 
 export interface HashedRow {
   readonly key: Uint8Array;
-  /** Any 32-bit hash of the key, by the same function for all rows of a map. */
+  /** A 31-bit hash of the key, by the same function for all rows of a map. Clients must not be able to predict it. */
   readonly hash: number;
 }
-
-/**
- * V8 hashes numbers without a secret, so a client could choose keys that all share one bucket. Multiplying by an odd
- * number keeps different hashes different, so the choice never affects a result.
- */
-const SECRET = (Math.random() * 2 ** 32) | 1;
 
 export class RowMap<Row extends HashedRow> {
   readonly #byHash = new Map<number, Row>();
@@ -27,21 +21,20 @@ export class RowMap<Row extends HashedRow> {
   }
 
   get(key: Uint8Array, hash: number): Row | undefined {
-    const row = this.#byHash.get(Math.imul(hash, SECRET));
+    const row = this.#byHash.get(hash);
     if (row !== undefined && (row.key === key || compareBytes(row.key, key) === 0)) return row;
     return this.#byName?.get(nameOf(key));
   }
 
   /** The map must not have a row with this key. */
   add(row: Row): void {
-    const hash = Math.imul(row.hash, SECRET);
-    if (!this.#byHash.has(hash)) return void this.#byHash.set(hash, row);
+    if (!this.#byHash.has(row.hash)) return void this.#byHash.set(row.hash, row);
     this.#byName ??= new Map();
     this.#byName.set(nameOf(row.key), row);
   }
 
   /** The row must be in the map. */
   delete(row: Row): void {
-    if (!this.#byName?.delete(nameOf(row.key))) this.#byHash.delete(Math.imul(row.hash, SECRET));
+    if (!this.#byName?.delete(nameOf(row.key))) this.#byHash.delete(row.hash);
   }
 }

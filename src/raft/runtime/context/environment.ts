@@ -20,6 +20,8 @@ export interface RaftSettings {
   readonly maxUncommittedBytes: number;
   /** Node-wide size of the row cache. */
   readonly rowCacheBytes: number;
+  /** A secret below 2^30. Without it, a client could choose keys that all share one bucket of a hash table. */
+  readonly rowHashSeed?: number;
 }
 
 /** Half-heartbeat ticks give randomized election timeouts enough resolution to avoid split votes. */
