@@ -3,6 +3,7 @@
  * that received the request does so, because no other node has the caller's identity. See docs/design/access-control.md.
  */
 import { asBuffer } from '../../raft/byte-reader.js';
+import type { SpliceCommand } from '../api/data/keys.js';
 import { entryKey } from '../api/data/log-keys.js';
 import { FINGERPRINT_BYTES } from '../api/format/idempotency-codec.js';
 import type {
@@ -26,14 +27,20 @@ type Execute<Batch> = (...call: [...Parameters<KvService['execute']>, batch?: Ba
 /** Every other error promises that the request had no effect. */
 export const mayHaveApplied = ({ code }: ApiError): boolean => code === 'outcome_unknown' || code === 'internal';
 
+type AuditedCommand = ClientWrite | SpliceCommand;
+
+/** A splice is only a shorter form of a put. */
+const operationOf = ({ kind }: AuditedCommand): AuditedOperation => (kind === 'splice' ? 'put' : kind);
+
 /** The commands of leases and locks are recorded by their services, which alone see the whole request. */
-function isClientWrite(op: TxnOp): op is ClientWrite {
+function isClientWrite(op: TxnOp): op is AuditedCommand {
   switch (op.kind) {
     case 'put':
     case 'delete':
     case 'incr':
     case 'touch':
     case 'append':
+    case 'splice':
       return true;
     case 'get':
     case 'attach':
@@ -162,7 +169,7 @@ export class WriteAudit {
     return (request, context, done, batch) => {
       if (!this.isOn || !isClientWrite(request)) return execute(request, context, done, batch);
       const recordAndFinish = (outcome: KvOutcome): void => {
-        this.recordOutcome(context, request.kind, request.key, outcome);
+        this.recordOutcome(context, operationOf(request), request.key, outcome);
         done(outcome);
       };
       execute(this.#withExactOutcome(request, context), context, recordAndFinish, batch);
@@ -173,7 +180,7 @@ export class WriteAudit {
    * The router repeats a repeatable deletion whose response was lost. The second attempt finds no key, so the deletion
    * would get no record. With an idempotency key, it gets the result of the first attempt instead.
    */
-  #withExactOutcome(write: KvRequest & ClientWrite, { isRepeatable }: RequestContext): KvRequest {
+  #withExactOutcome(write: KvRequest & AuditedCommand, { isRepeatable }: RequestContext): KvRequest {
     if (!isRepeatable || write.idempotency !== null || !this.#covers(write.key)) return write;
     const key = this.#options.randomBytes(12).toString('hex');
     return { ...write, idempotency: { key, fingerprint: new Uint8Array(FINGERPRINT_BYTES) } };
@@ -195,7 +202,7 @@ export class WriteAudit {
     const ops = outcome.kind === 'failed' ? [...success, ...failure] : outcome.succeeded ? success : failure;
     for (const [i, op] of ops.entries()) {
       if (!isClientWrite(op)) continue;
-      this.recordOutcome(context, op.kind, asBuffer(op.key), outcome.kind === 'failed' ? outcome : outcome.results[i]!);
+      this.recordOutcome(context, operationOf(op), asBuffer(op.key), outcome.kind === 'failed' ? outcome : outcome.results[i]!);
     }
   }
 }

@@ -210,6 +210,8 @@ it('records the writes of Redis commands, blocks and scripts', async () => {
   expect(await written('set a v nx', 'del a0', 'get a', 'set b v', 'publish a v')).toEqual([]);
   expect(await written('incr a1')).toEqual(['incr a1']);
   expect(await written('hset a2 field secret')).toEqual(['put a2']);
+  expect(await written(`hset a2 long ${'v'.repeat(100)}`)).toEqual(['put a2']);
+  expect(await written('hset a2 spliced v')).toEqual(['put a2']);
   expect(await written('hdel a2 other')).toEqual([]);
   expect(await written('rename a2 a3')).toEqual(['delete a2', 'put a3']);
   expect(await written('multi', 'rpush a4 v', 'set b v', 'del a', 'exec')).toEqual(['delete a', 'put a4']);

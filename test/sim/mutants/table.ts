@@ -1252,6 +1252,17 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     seed: 4,
   },
   {
+    name: 'splice-drops-head',
+    property: 'a splice keeps the start of the value',
+    file: 'src/kv/storage/store/commands/splice.ts',
+    find: 'value.subarray(0, headBytes), middle',
+    replace: 'middle',
+    caughtBy: 'redis: ',
+    scenario: 'pipelinesDuringOutage',
+    seconds: 1,
+    seed: 2,
+  },
+  {
     name: 'redis-unsafe-tryagain',
     property: 'a pipeline that begins with TRYAGAIN is safe to resend',
     file: 'src/kv/server/redis/connections/retry-guard.ts',

@@ -69,6 +69,17 @@ export interface AppendCommand extends KeyWrite, Expiry {
   readonly later?: number;
 }
 
+/**
+ * Replaces what lies between the first `headBytes` and the last `tailBytes` of a value. Replicas do not check the size of the
+ * result, so the condition must name a revision whose value the sender has read.
+ */
+export interface SpliceCommand extends KeyWrite {
+  readonly kind: 'splice';
+  readonly headBytes: number;
+  readonly tailBytes: number;
+  readonly middle: Uint8Array;
+}
+
 /** A key that may name a lease, or a lock that the lease may hold or wait for. */
 export interface LeaseMember {
   readonly key: Buffer;
@@ -114,7 +125,7 @@ export type ClientWrite = PutCommand | DeleteCommand | IncrCommand | TouchComman
 export type OpName = 'get' | ClientWrite['kind'];
 
 /** A write to one key. Each kind is defined by a module in `store/commands/`. */
-export type WriteCommand = ClientWrite | AttachCommand | AcquireCommand | WithdrawCommand | ReleaseKeyCommand;
+export type WriteCommand = ClientWrite | SpliceCommand | AttachCommand | AcquireCommand | WithdrawCommand | ReleaseKeyCommand;
 
 /** The results that only the commands of leases and locks have. */
 export type LeaseResult =

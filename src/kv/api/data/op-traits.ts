@@ -39,6 +39,7 @@ export const OP_TRAITS: Record<TxnOp['kind'], OpTraits> = {
   incr: { access: 'readwrite', readsValue: true, joinsLease: false, isLock: false },
   touch: { access: 'readwrite', readsValue: false, joinsLease: false, isLock: false },
   append: { access: 'readwrite', readsValue: true, joinsLease: false, isLock: false },
+  splice: { access: 'readwrite', readsValue: true, joinsLease: false, isLock: false },
   attach: { access: 'readwrite', readsValue: true, joinsLease: false, isLock: false },
   acquire: { access: 'readwrite', readsValue: true, joinsLease: true, isLock: true },
   withdraw: { access: 'readwrite', readsValue: true, joinsLease: false, isLock: true },
@@ -51,6 +52,8 @@ export function valueBytesOf(op: TxnOp): number {
     case 'put':
     case 'append':
       return op.value.length;
+    case 'splice':
+      return op.middle.length;
     case 'get':
     case 'delete':
     case 'incr':

@@ -31,13 +31,25 @@ export const MAX_HEAD_BYTES = TEXT_AT + 2 + MAX_CONTENT_TYPE_BYTES + 1 + 255;
 
 type RecordFields = Omit<KvRecord, 'value'> & { readonly slot: number };
 
-export function encodeRecord(key: Uint8Array, fields: RecordFields, value: Uint8Array): Buffer {
+/** A value, or its pieces in order, which saves joining them before they are copied into the row. */
+export type ValueSource = Uint8Array | Uint8Array[];
+
+/** Returns a row that has the value, and room for a header before it. */
+function rowWith(value: ValueSource, valueAt: number): Buffer {
+  if (Array.isArray(value)) return Buffer.concat([Buffer.alloc(valueAt), ...value]);
+  const row = Buffer.allocUnsafe(valueAt + value.length);
+  row.set(value, valueAt);
+  return row;
+}
+
+export function encodeRecord(key: Uint8Array, fields: RecordFields, source: ValueSource): Buffer {
   const type = contentTypeCode(fields.contentType);
   const textLength = type === EXPLICIT_TYPE ? Buffer.byteLength(fields.contentType) : 0;
   const { lease } = fields;
   const leaseAt = type === EXPLICIT_TYPE ? TEXT_AT + 2 + textLength : TEXT_AT;
   const valueAt = lease === undefined ? leaseAt : leaseAt + 1 + lease.length;
-  const row = Buffer.allocUnsafe(valueAt + value.length);
+  const row = rowWith(source, valueAt);
+  const value = Array.isArray(source) ? row.subarray(valueAt) : source;
   row[0] = lease === undefined ? FORMAT : LEASED_FORMAT;
   row[1] = type;
   row[2] = fields.slot & 0xff;
@@ -52,7 +64,6 @@ export function encodeRecord(key: Uint8Array, fields: RecordFields, value: Uint8
     row.write(fields.contentType, TEXT_AT + 2);
   }
   if (lease !== undefined) row[leaseAt] = row.write(lease, leaseAt + 1, lease.length, 'latin1');
-  row.set(value, valueAt);
   row.writeUInt32LE(headCrc(key, row, valueAt), HEAD_CRC_AT);
   return row;
 }

@@ -5,6 +5,8 @@ export const REDIS_PREFIX = 'redis/';
 export const REDIS_LEVEL = 2;
 /** The feature level from which concurrent transactions share a commit. */
 export const SHARED_COMMIT_LEVEL = 3;
+/** The feature level from which a write sends only the bytes of a value that it changes. */
+export const SPLICE_LEVEL = 5;
 
 const PREFIXES = Array.from({ length: REDIS_DATABASES }, (_, database) => `${REDIS_PREFIX}${database}/`);
 

@@ -59,6 +59,7 @@ export function isLeasedPut(request: KvRequest): request is LeasedPut {
     case 'incr':
     case 'touch':
     case 'append':
+    case 'splice':
     case 'attach':
     case 'acquire':
     case 'withdraw':

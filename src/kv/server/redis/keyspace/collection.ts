@@ -49,7 +49,7 @@ export abstract class Collection {
   abstract readonly size: number;
   /** The size of the encoding. */
   bytes = 0;
-  /** The value that has the same contents. Null after a change. */
+  /** The value that has the same contents. Null after a change that needs a new encoding. */
   encoded: Bytes | null = null;
   /** The size of the value that it was decoded from, if any. Its members are slices that keep all of that in memory. */
   sourceBytes = 0;
@@ -100,9 +100,14 @@ export class Hash extends Collection {
     let growthBytes = 0;
     for (const [field, value] of added) growthBytes += this.#bytesOf(field, value) - this.#bytesOf(field);
     if (growthBytes === 0 && this.type === 'set') return;
+    const { encoded, bytes, size } = this;
     this.resize(budget, growthBytes);
-    if (this.size === 0) this.#items = added;
+    if (size === 0) this.#items = added;
     else for (const [field, value] of added) this.#items.set(field, value);
+    // New fields come last, so the other fields need not be encoded again. A value that an HTTP client has stored can
+    // repeat a field. It is then longer than `bytes`, and extending it could exceed the value limit.
+    if (encoded?.length === bytes && this.size === size + added.size)
+      this.encoded = encoded + encodeItems(this.#flatten(added));
   }
 
   delete(budget: Budget, fields: readonly Bytes[]): void {
@@ -113,9 +118,13 @@ export class Hash extends Collection {
   }
 
   flatten(): Bytes[] {
-    if (this.type === 'set') return [...this.#items.keys()];
+    return this.#flatten(this.#items);
+  }
+
+  #flatten(items: ReadonlyMap<Bytes, Bytes>): Bytes[] {
+    if (this.type === 'set') return [...items.keys()];
     const flat: Bytes[] = [];
-    for (const [field, value] of this.#items) flat.push(field, value);
+    for (const [field, value] of items) flat.push(field, value);
     return flat;
   }
 

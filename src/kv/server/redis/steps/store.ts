@@ -35,12 +35,13 @@ import {
   MAX_TXN_RESULT_BYTES,
   REQUEST_TIMEOUT_MS,
 } from '../../../api/limits/cluster-limits.js';
-import { REDIS_LEVEL } from '../../../api/redis/redis-keys.js';
+import { REDIS_LEVEL, SPLICE_LEVEL } from '../../../api/redis/redis-keys.js';
 import { type Failure, fail, ok, type Result } from '../../../api/result.js';
 import { MIN_CACHED_BYTES } from '../keyspace/collection.js';
 import { KEY_BYTES, MAX_WRITTEN_NAME_BYTES, stepBytesMax } from '../keyspace/limits.js';
 import type { Snapshot, Stored, Write } from '../keyspace/workspace.js';
 import { type Bytes, toBuffer } from '../protocol/reply.js';
+import { spliceOf } from './splices.js';
 import type { Step } from './step.js';
 
 const UNCONDITIONAL: Condition = { kind: 'none' };
@@ -279,10 +280,16 @@ export class Store {
       }
       // A single key needs no transaction. The write's own condition compares the revision, if the key was read.
       const condition = conditionOf(compare[0]?.revision);
-      const result = await this.#execute(requestOf(writes[0]!, condition, idempotency), context);
+      const write = writes[0]!;
+      const splice = condition.kind === 'revision' ? spliceOf(write, keys.get(write.name)) : null;
+      const request: KvWrite =
+        splice !== null && this.kv.requireLevel(SPLICE_LEVEL, 'splice') === null
+          ? { kind: 'splice', key: toBuffer(write.name), condition, idempotency, ...splice }
+          : requestOf(write, condition, idempotency);
+      const result = await this.#execute(request, context);
       if (!result.ok) return result;
       const outcome = result.value[0]!;
-      if (outcome.kind === 'stored') this.#keepWritten(writes[0]!, outcome.revision);
+      if (outcome.kind === 'stored') this.#keepWritten(write, outcome.revision);
       const { kind } = outcome;
       return ok(kind !== 'precondition_failed' && (kind !== 'missing' || condition === UNCONDITIONAL));
     });

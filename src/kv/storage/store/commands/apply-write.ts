@@ -6,6 +6,7 @@ import { deleteKey } from './delete.js';
 import { incr } from './incr.js';
 import { acquire, releaseKey, withdraw } from './lock-commands.js';
 import { put } from './put.js';
+import { splice } from './splice.js';
 import { touch } from './touch.js';
 import type { KeyAccess, WriteDefinition } from './write.js';
 
@@ -15,6 +16,7 @@ export const WRITES: Record<WriteCommand['kind'], WriteDefinition<WriteCommand>>
   incr,
   touch,
   append,
+  splice,
   attach,
   acquire,
   withdraw,

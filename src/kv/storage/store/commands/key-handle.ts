@@ -5,7 +5,14 @@
 
 import type { KvRecord } from '../../../api/data/keys.js';
 import { isReserved } from '../../../api/data/reserved-keys.js';
-import { decodeCheckedRecord, encodeRecord, leaseOf, revisionOf, versionOf } from '../../../api/format/record-codec.js';
+import {
+  decodeCheckedRecord,
+  encodeRecord,
+  leaseOf,
+  revisionOf,
+  type ValueSource,
+  versionOf,
+} from '../../../api/format/record-codec.js';
 import { recordKey } from '../format/key-layout.js';
 import { keySubject } from '../state/change-table.js';
 import { isDue, putRecord, readRecord, removeRecord } from '../state/record-table.js';
@@ -84,7 +91,7 @@ export class KeyHandle {
 
   /** Stores a value and returns its revision. `kind` tells watchers whether only the expiry has changed. */
   put(
-    value: Uint8Array,
+    value: ValueSource,
     contentType: string,
     expiresMs: number,
     lease?: string,

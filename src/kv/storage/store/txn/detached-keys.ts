@@ -2,6 +2,7 @@
 import { asBuffer } from '../../../../raft/byte-reader.js';
 import type { KvRecord } from '../../../api/data/keys.js';
 import { isReserved } from '../../../api/data/reserved-keys.js';
+import type { ValueSource } from '../../../api/format/record-codec.js';
 import type { KeyAccess } from '../commands/write.js';
 import { lockName } from '../format/txn-keys.js';
 
@@ -47,9 +48,10 @@ export class DetachedKey implements KeyAccess {
     return this.#live;
   }
 
-  put(value: Uint8Array, contentType: string, expiresMs: number, lease?: string): number {
+  put(source: ValueSource, contentType: string, expiresMs: number, lease?: string): number {
+    const value = Array.isArray(source) ? Buffer.concat(source) : asBuffer(source);
     const revision = this.#nextRevision;
-    return this.#set({ value: asBuffer(value), contentType, revision, version: this.version + 1, expiresMs, lease });
+    return this.#set({ value, contentType, revision, version: this.version + 1, expiresMs, lease });
   }
 
   delete(): number | null {
