@@ -11,11 +11,11 @@ import type { SlotRanges } from '../../../shardctrl/index.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import type { Throttle } from '../../cluster/throttle/throttle.js';
 import type {
-  AfterPage,
   Checkpoint,
   CheckpointReport,
   KvStateMachine,
   RecordListing,
+  ScanPace,
 } from '../../storage/store/index.js';
 import type { PrepareRequest, ScanResponse } from './scan-schemas.js';
 
@@ -112,16 +112,18 @@ export class ScanJob {
     const checkFiles = () => replica.engine.checkFiles?.((work) => this.#afterPage(snapshot, work, this.#fileJob));
     const request = { records, gone, ...(records && { checkFiles, filesFirst: scheduled }) };
     const done = (report: CheckpointReport): State => ({ kind: 'read', keys, bytes, report });
-    this.#runScan(snapshot, (afterPage) => checkpoint.read(request, afterPage), done);
+    this.#runScan(snapshot, (pace) => checkpoint.read(request, pace), done);
   }
 
   /** `scan` resolves to null if it was aborted, in which case the state is already set. */
-  #runScan<T>(
-    snapshot: OpenSnapshot,
-    scan: (afterPage: AfterPage) => Promise<T | null>,
-    done: (result: T) => State,
-  ): void {
-    scan((page) => this.#afterPage(snapshot, page)).then(
+  #runScan<T>(snapshot: OpenSnapshot, scan: (pace: ScanPace) => Promise<T | null>, done: (result: T) => State): void {
+    const job = this.#rowJob;
+    scan({
+      get step() {
+        return job.step;
+      },
+      afterPage: (page) => this.#afterPage(snapshot, page, job),
+    }).then(
       (result) => {
         if (result !== null && this.#snapshot === snapshot) this.#state = done(result);
       },
@@ -133,7 +135,7 @@ export class ScanJob {
     );
   }
 
-  async #afterPage(snapshot: OpenSnapshot, page: Work, job = this.#rowJob): Promise<boolean> {
+  async #afterPage(snapshot: OpenSnapshot, page: Work, job: ThrottledJob): Promise<boolean> {
     const { request } = this.#options;
     this.#pages++;
     await job.pace(page);
@@ -216,7 +218,7 @@ export class ScanJob {
       this.#state = { kind: 'listing' };
       this.#runScan(
         snapshot,
-        (afterPage) => snapshot.checkpoint.list(slots, afterPage),
+        (pace) => snapshot.checkpoint.list(slots, pace),
         (listing) => ({ kind: 'listed', listing }),
       );
     }

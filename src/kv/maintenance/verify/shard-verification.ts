@@ -30,6 +30,8 @@ const STALL_TIMEOUT_MS = 60_000;
 const KEEP_ALIVE_INTERVAL_MS = 5_000;
 const MIN_POLL_MS = 50;
 const MAX_POLL_MS = 1_000;
+/** The delay between polls is this share of the time waited, so it lengthens a verification by at most that share. */
+const POLL_SHARE = 0.1;
 /** Limits on the detailed inspection of differences. */
 const MAX_INSPECTED_BLOCKS = 8;
 const MAX_LISTED_SLOTS = 16;
@@ -219,17 +221,19 @@ export class ShardVerification {
   /** Calls `step` for each pending member, with backoff, until it returns true or the member is no longer pending. */
   async #poll(step: (member: Member) => Promise<boolean>): Promise<void> {
     const finished = new Set<Member>();
-    for (let delayMs = MIN_POLL_MS; ; delayMs = Math.min(delayMs * 1.5, MAX_POLL_MS)) {
-      const remaining = this.#pending.filter((member) => !finished.has(member));
-      if (remaining.length === 0 || this.#cancelled) return;
+    const remaining = () => (this.#cancelled ? [] : this.#pending.filter((member) => !finished.has(member)));
+    const startedMs = this.#nowMs;
+    while (remaining().length > 0) {
       await Promise.all([
-        ...remaining.map(async (member) => {
+        ...remaining().map(async (member) => {
           if (await step(member)) finished.add(member);
           else this.#checkProgress(member);
         }),
         this.#keepAlive(),
       ]);
-      await delay(this.#options.clock, delayMs);
+      if (remaining().length === 0) return;
+      const delayMs = Math.max(MIN_POLL_MS, POLL_SHARE * (this.#nowMs - startedMs));
+      await delay(this.#options.clock, Math.min(delayMs, MAX_POLL_MS));
     }
   }
 

@@ -85,6 +85,6 @@ export type { ReadPart } from './txn/read-part.js';
 export { isRefutable } from './txn/refute.js';
 export { emptyPart, type ShardPart, split } from './txn/split.js';
 export type { Checkpoint, CheckpointReport, CheckpointRequest } from './verify/checkpoint.js';
-export type { AfterPage } from './verify/each-row.js';
+export type { ScanPace } from './verify/each-row.js';
 export type { Finding } from './verify/findings.js';
 export type { ListedRecord, RecordListing } from './verify/record-listing.js';

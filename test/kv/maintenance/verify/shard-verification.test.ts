@@ -8,7 +8,8 @@ import { idleThrottle } from '../../../support/throttle.js';
 import { EVERYTHING, put } from '../../storage/store/support/commands.js';
 import { Machine } from '../../storage/store/support/machine.js';
 
-it('does not mistake a slow scan of index rows for a stall', async () => {
+/** Verifies a shard of 1,000 keys. Returns the outcome, and when the scan and the run ended. */
+async function verify(bytesPerS: number) {
   const shard = await Machine.create();
   await shard.run({ kind: 'init', slots: EVERYTHING });
   for (let i = 0; i < 1_000; i++)
@@ -24,7 +25,7 @@ it('does not mistake a slow scan of index rows for a stall', async () => {
     checkpointId: 't',
     records: true,
     gone: [],
-    bytesPerS: 1_024,
+    bytesPerS,
     giveUpMs: 1e9,
   };
   const run = new ShardVerification(task, {
@@ -41,9 +42,24 @@ it('does not mistake a slow scan of index rows for a stall', async () => {
     },
   });
   let over = false;
+  let scannedMs = Number.POSITIVE_INFINITY;
   void run.run().then(() => {
     over = true;
   });
-  await scheduler.runWhile(() => !over, 3_600_000);
-  expect(run.view().replicas[0]).toMatchObject({ state: 'read', detail: null });
+  const startedMs = clock.monotonicMs();
+  await scheduler.runWhile(() => {
+    if (job?.status(null).kind === 'read') scannedMs = Math.min(scannedMs, clock.monotonicMs() - startedMs);
+    return !over;
+  }, 3_600_000);
+  return { replica: run.view().replicas[0], scannedMs, endedMs: clock.monotonicMs() - startedMs };
+}
+
+it('does not mistake a slow scan of index rows for a stall', async () => {
+  expect((await verify(1_024)).replica).toMatchObject({ state: 'read', detail: null });
+});
+
+it('ends soon after the scan', async () => {
+  const { scannedMs, endedMs } = await verify(256 * 1_024);
+  expect(scannedMs).toBeGreaterThan(1_000);
+  expect(endedMs).toBeLessThanOrEqual(1.1 * scannedMs);
 });

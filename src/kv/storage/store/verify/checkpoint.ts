@@ -18,7 +18,7 @@ import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { idempotencyStart, slotIndexKey } from '../format/key-layout.js';
 import { type SlotArrays, totalsOf } from '../format/slot-totals.js';
 import { BLOCK_SLOTS, BLOCKS } from '../state/slot-control.js';
-import { type AfterPage, eachRow, type ScanSource } from './each-row.js';
+import { eachRow, type ScanPace, type ScanSource } from './each-row.js';
 import { type Finding, Findings } from './findings.js';
 import { hashMemoryState, type MemoryState } from './memory-state.js';
 import { listRecords, type RecordListing } from './record-listing.js';
@@ -94,13 +94,13 @@ export class Checkpoint {
   /**
    * Scans the checkpoint; call it once. Returns null if cancelled. Corruption becomes a finding; other errors reject.
    */
-  async read(request: CheckpointRequest, afterPage: AfterPage): Promise<CheckpointReport | null> {
+  async read(request: CheckpointRequest, pace: ScanPace): Promise<CheckpointReport | null> {
     const findings = new Findings();
-    const stateHash = await hashMemoryState(this.#memory, afterPage);
+    const stateHash = await hashMemoryState(this.#memory, pace);
     if (stateHash === null) return null;
     try {
       if (request.filesFirst) await request.checkFiles?.();
-      const odd = await this.#check(request, findings, afterPage);
+      const odd = await this.#check(request, findings, pace);
       if (odd === null) return null;
       if (!request.filesFirst && findings.count === 0) await request.checkFiles?.();
       const blocks = Array.from({ length: BLOCKS }, (_, block) => totalsOf(this.#totals, [slotsOfBlock(block)]));
@@ -124,19 +124,15 @@ export class Checkpoint {
   }
 
   /** Returns the suspect slots, or null if cancelled. */
-  async #check(
-    { records, gone }: CheckpointRequest,
-    findings: Findings,
-    afterPage: AfterPage,
-  ): Promise<SlotRanges | null> {
+  async #check({ records, gone }: CheckpointRequest, findings: Findings, pace: ScanPace): Promise<SlotRanges | null> {
     const stored = await this.#readStored(findings);
-    if (!records) return this.#findLeftovers(gone, stored, findings, afterPage);
+    if (!records) return this.#findLeftovers(gone, stored, findings, pace);
     const scan = new RecordScan(findings);
     this.#scan = scan;
-    if (!(await scan.run(this.#source, afterPage))) return null;
+    if (!(await scan.run(this.#source, pace))) return null;
     this.#totals = scan.totals;
     const odd = checkRecords(scan, this.#memory, findings);
-    const leftovers = await this.#findLeftovers(gone, stored, findings, afterPage);
+    const leftovers = await this.#findLeftovers(gone, stored, findings, pace);
     return leftovers === null ? null : unionSlots(odd, leftovers);
   }
 
@@ -157,7 +153,7 @@ export class Checkpoint {
     gone: SlotRanges,
     stored: StoredState | null,
     findings: Findings,
-    afterPage: AfterPage,
+    pace: ScanPace,
   ): Promise<SlotRanges | null> {
     const leftovers = new Map<number, number>();
     for (const [first, last] of gone) {
@@ -170,7 +166,7 @@ export class Checkpoint {
         [idempotencyStart(first), idempotencyStart(last + 1)],
       ];
       for (const [from, to] of rows) {
-        if (!(await eachRow(this.#source, from, to, afterPage, ({ key }) => count(key.readUInt16BE(1))))) return null;
+        if (!(await eachRow(this.#source, from, to, pace, ({ key }) => count(key.readUInt16BE(1))))) return null;
       }
       for (let slot = first; slot <= last; slot++) {
         if (!this.#reportLeftovers(slot, leftovers.get(slot) ?? 0, stored, findings)) leftovers.delete(slot);
@@ -196,8 +192,8 @@ export class Checkpoint {
   }
 
   /** Lists the records of `slots`. Returns null if cancelled. */
-  list(slots: SlotRanges, afterPage: AfterPage): Promise<RecordListing | null> {
-    return listRecords(this.#source, slots, afterPage);
+  list(slots: SlotRanges, pace: ScanPace): Promise<RecordListing | null> {
+    return listRecords(this.#source, slots, pace);
   }
 
   close(): Promise<void> {

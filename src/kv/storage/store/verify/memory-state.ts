@@ -9,7 +9,7 @@ import { BLOCK_SLOTS, BLOCKS, type SlotControl } from '../state/slot-control.js'
 import { hashSlot } from '../state/slot-hash.js';
 import { type Meta, type StoreState, stateHashOf } from '../state/store-state.js';
 import type { RowSet } from '../state/unowned-rows.js';
-import type { AfterPage } from './each-row.js';
+import type { ScanPace } from './each-row.js';
 
 export interface MemoryState {
   readonly index: number;
@@ -37,7 +37,7 @@ export function copyMemoryState(state: StoreState, index: number): MemoryState {
 /** Computes `stateHash()` as of the checkpoint. Returns null if cancelled. */
 export async function hashMemoryState(
   { control, totals, migrationHash, meta }: MemoryState,
-  afterPage: AfterPage,
+  pace: ScanPace,
 ): Promise<string | null> {
   const hashes = new Uint32Array(BLOCKS * BLOCK_SLOTS * 4);
   const sum = new Uint32Array(4);
@@ -46,7 +46,7 @@ export async function hashMemoryState(
       hashSlot(control, totals, slot, hashes);
       addSum(sum, hashes, slot);
     }
-    if (block % BLOCKS_PER_SLICE === 0 && !(await afterPage({ rows: BLOCKS_PER_SLICE, bytes: 0 }))) return null;
+    if (block % BLOCKS_PER_SLICE === 0 && !(await pace.afterPage({ rows: BLOCKS_PER_SLICE, bytes: 0 }))) return null;
   }
   return stateHashOf(digestText(sum), migrationHash, meta);
 }

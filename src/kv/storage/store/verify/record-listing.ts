@@ -15,7 +15,7 @@ import {
   Table,
   tableStart,
 } from '../format/key-layout.js';
-import { type AfterPage, eachRow, type ScanSource } from './each-row.js';
+import { eachRow, type ScanPace, type ScanSource } from './each-row.js';
 
 export interface ListedRecord {
   readonly slot: number;
@@ -69,13 +69,13 @@ class Listing {
 export async function listRecords(
   reader: ScanSource,
   slots: SlotRanges,
-  afterPage: AfterPage,
+  pace: ScanPace,
 ): Promise<RecordListing | null> {
-  const indexed = await keysByIndex(reader, slots, afterPage);
+  const indexed = await keysByIndex(reader, slots, pace);
   if (indexed === null) return null;
   const indexComplete = indexed.size < MAX_KEYS;
   const listing = new Listing();
-  const all = await eachRow(reader, tableStart(Table.Record), tableStart(Table.Record + 1), afterPage, (row) => {
+  const all = await eachRow(reader, tableStart(Table.Record), tableStart(Table.Record + 1), pace, (row) => {
     const key = keyOfRecord(row.key);
     const slot = slotOfKey(key);
     if (!containsSlot(slots, slot)) return true;
@@ -91,14 +91,14 @@ export async function listRecords(
     }
   }
   listing.resetLimits();
-  return (await listIdempotency(reader, slots, afterPage, listing)) ? listing : null;
+  return (await listIdempotency(reader, slots, pace, listing)) ? listing : null;
 }
 
 /** Returns the slots' keys according to the slot index, or null if cancelled. */
-async function keysByIndex(reader: ScanSource, slots: SlotRanges, afterPage: AfterPage): Promise<Set<string> | null> {
+async function keysByIndex(reader: ScanSource, slots: SlotRanges, pace: ScanPace): Promise<Set<string> | null> {
   const keys = new Set<string>();
   for (const [first, last] of slots) {
-    const more = await eachRow(reader, slotIndexKey(first), slotIndexKey(last + 1), afterPage, (row) => {
+    const more = await eachRow(reader, slotIndexKey(first), slotIndexKey(last + 1), pace, (row) => {
       keys.add(keyOfSlotIndex(row.key).toString('latin1'));
       return keys.size < MAX_KEYS;
     });
@@ -122,11 +122,11 @@ function listedRecord(slot: number, row: Buffer, value: Buffer, isIndexed: boole
 async function listIdempotency(
   reader: ScanSource,
   slots: SlotRanges,
-  afterPage: AfterPage,
+  pace: ScanPace,
   listing: Listing,
 ): Promise<boolean> {
   for (const [first, last] of slots) {
-    const more = await eachRow(reader, idempotencyStart(first), idempotencyStart(last + 1), afterPage, (row) => {
+    const more = await eachRow(reader, idempotencyStart(first), idempotencyStart(last + 1), pace, (row) => {
       const id = idOfIdempotencyRow(row.key);
       const fault = idempotencyFault(id, row.value);
       // The key of a corrupt record cannot be trusted.

@@ -15,7 +15,7 @@ import {
 } from '../format/key-layout.js';
 import { newSlotArrays, type SlotArrays } from '../format/slot-totals.js';
 import { SLOT_INDEX_ROWS } from '../state/record-table.js';
-import { type AfterPage, eachRow, type ScanSource } from './each-row.js';
+import { eachRow, type ScanPace, type ScanSource } from './each-row.js';
 import type { Findings } from './findings.js';
 import { IndexCheck } from './index-check.js';
 import { countRecord } from './slot-arrays.js';
@@ -37,7 +37,7 @@ export class RecordScan {
   }
 
   /** Returns false if cancelled. */
-  async run(reader: ScanSource, afterPage: AfterPage): Promise<boolean> {
+  async run(reader: ScanSource, pace: ScanPace): Promise<boolean> {
     const tables: readonly (readonly [number, (key: Buffer, value: Buffer) => void])[] = [
       [Table.Record, (key, value) => this.#record(keyOfRecord(key), value)],
       [Table.SlotIndex, (key) => this.#indexed(key)],
@@ -50,7 +50,7 @@ export class RecordScan {
         return true;
       };
       const value = table === Table.SlotIndex ? SLOT_INDEX_ROWS.value : undefined;
-      if (!(await eachRow(reader, tableStart(table), tableStart(table + 1), afterPage, visitRow, value))) return false;
+      if (!(await eachRow(reader, tableStart(table), tableStart(table + 1), pace, visitRow, value))) return false;
     }
     return true;
   }

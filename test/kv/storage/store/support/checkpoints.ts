@@ -1,14 +1,15 @@
 /** Takes and scans verification checkpoints of a test shard. */
 import type {
-  AfterPage,
   Checkpoint,
   CheckpointReport,
   CheckpointRequest,
+  ScanPace,
 } from '../../../../../src/kv/storage/store/index.js';
 import { NO_SLOTS } from '../../../../../src/shardctrl/index.js';
 import type { Shard } from './moves.js';
 
-export const UNTHROTTLED: AfterPage = async () => true;
+export const UNTHROTTLED: ScanPace = { step: { rows: 256, bytes: 256 * 1024 }, afterPage: async () => true };
+export const CANCELLING: ScanPace = { ...UNTHROTTLED, afterPage: async () => false };
 export const FULL: CheckpointRequest = { records: true, gone: NO_SLOTS };
 
 export async function mark(shard: Shard, name = 'run/s1'): Promise<Checkpoint> {

@@ -11,7 +11,7 @@ import { RowSet } from '../../../../../src/kv/storage/store/state/unowned-rows.j
 import { Checkpoint as View } from '../../../../../src/kv/storage/store/verify/checkpoint.js';
 import type { EngineOp, EngineSnapshot } from '../../../../../src/raft/index.js';
 import { eachSlot, formatSlots, NO_SLOTS, type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { FULL, mark, scanReport, UNTHROTTLED } from '../support/checkpoints.js';
+import { CANCELLING, FULL, mark, scanReport, UNTHROTTLED } from '../support/checkpoints.js';
 import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
 import { MemoryRows } from '../support/memory-rows.js';
@@ -162,8 +162,8 @@ describe('a checkpoint of intact rows', () => {
   it('can be cancelled and releases its snapshot on close', async () => {
     const shard = await filled();
     const view = await mark(shard);
-    expect(await view.read(FULL, async () => false)).toBeNull();
-    expect(await view.list(EVERYTHING, async () => false)).toBeNull();
+    expect(await view.read(FULL, CANCELLING)).toBeNull();
+    expect(await view.list(EVERYTHING, CANCELLING)).toBeNull();
     expect(shard.engines.openSnapshots(ENGINE)).toBe(1);
     await view.close();
     expect(shard.engines.openSnapshots(ENGINE)).toBe(0);
@@ -174,10 +174,7 @@ describe('a checkpoint of intact rows', () => {
     for (let i = 0; i < 40; i++) await shard.run(put(`big${i}`, 'v'.repeat(50_000)));
     const view = await mark(shard);
     const pages: number[] = [];
-    await view.read(FULL, async ({ bytes }) => {
-      pages.push(bytes);
-      return true;
-    });
+    await view.read(FULL, { ...UNTHROTTLED, afterPage: async ({ bytes }) => pages.push(bytes) > 0 });
     await view.close();
     expect(Math.max(...pages)).toBeLessThan(400_000);
     expect(pages.filter((bytes) => bytes > 200_000).length).toBeGreaterThan(5);

@@ -2,10 +2,10 @@
 import { describe, expect, it, vi } from 'vitest';
 import { encodeRecord } from '../../../../../src/kv/api/format/record-codec.js';
 import { recordKey, slotIndexKey, Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import type { AfterPage, Checkpoint, CheckpointRequest } from '../../../../../src/kv/storage/store/index.js';
+import type { Checkpoint, CheckpointRequest, ScanPace } from '../../../../../src/kv/storage/store/index.js';
 import { tableRows } from '../../../../../src/kv/storage/store/state/slot-table.js';
 import { slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { FULL, mark, scanReport, UNTHROTTLED } from '../support/checkpoints.js';
+import { CANCELLING, FULL, mark, scanReport, UNTHROTTLED } from '../support/checkpoints.js';
 import { idempotencyOf, put } from '../support/commands.js';
 import { A, BOTH, corruptRow, shardAfter, times } from '../support/few-slots.js';
 import type { Machine } from '../support/machine.js';
@@ -103,23 +103,36 @@ describe('a checkpoint reports', () => {
 });
 
 describe('a checkpoint', () => {
-  it.each<[string, (view: Checkpoint, pace: AfterPage) => Promise<unknown>]>([
+  it.each([100, 600])('is read in pages of %i rows if that is the step of its pace', async (rows) => {
+    const shard = await holding();
+    for (let i = 0; i < 1_000; i++) await shard.run(put(`{a}${i}`, 'v'));
+    const afterPage = vi.fn(UNTHROTTLED.afterPage);
+    await (await mark(shard)).read(FULL, { step: { rows, bytes: 1024 * 1024 }, afterPage });
+    expect(Math.max(...afterPage.mock.calls.map(([page]) => page.rows))).toBe(rows);
+  });
+
+  it.each<[string, (view: Checkpoint, pace: ScanPace) => Promise<unknown>]>([
     ['report', (view, pace) => view.read({ records: true, gone: BOTH }, pace)],
     ['listing', (view, pace) => view.list(BOTH, pace)],
   ])('returns no partial %s when cancelled', async (_, read) => {
     const shard = await holding();
     let pages = 0;
-    await read(await mark(shard), async ({ bytes }) => bytes === 0 || ++pages > 0);
+    await read(await mark(shard), { ...UNTHROTTLED, afterPage: async ({ bytes }) => bytes === 0 || ++pages > 0 });
     expect(pages).toBeGreaterThan(2);
     for (let last = 1; last <= pages; last++) {
       let page = 0;
-      expect(await read(await mark(shard), async ({ bytes }) => bytes === 0 || ++page !== last)).toBeNull();
+      expect(
+        await read(await mark(shard), {
+          ...UNTHROTTLED,
+          afterPage: async ({ bytes }) => bytes === 0 || ++page !== last,
+        }),
+      ).toBeNull();
     }
   });
 
   it('calls the throttle while hashing the state', async () => {
     const view = await mark(await holding());
-    expect(await view.read({ records: false, gone: [] }, async () => false)).toBeNull();
+    expect(await view.read({ records: false, gone: [] }, CANCELLING)).toBeNull();
   });
 
   it('propagates errors other than corruption', async () => {
