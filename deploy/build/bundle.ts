@@ -5,7 +5,7 @@
  */
 import { chmodSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { build, type OutputFile, type Plugin } from 'esbuild';
+import { type BuildOptions, build, type OutputFile, type Plugin } from 'esbuild';
 import root from '../../package.json' with { type: 'json' };
 import { LICENSES_FILE, licensesOf } from './licenses.js';
 import { externalPackages } from './node-build.js';
@@ -30,6 +30,16 @@ const requiredPackages: Plugin = {
   },
 };
 
+/** Includes a module only if one of its exports is used. Otherwise an import from an `index.ts` loads its whole layer. */
+const usedModulesOnly: Plugin = {
+  name: 'used-modules-only',
+  setup: ({ onResolve }) =>
+    onResolve({ filter: /^\..*\.js$/ }, ({ path, resolveDir }) => ({
+      path: join(resolveDir, path.replace(/js$/, 'ts')),
+      sideEffects: false,
+    })),
+};
+
 const sharedClient: Plugin = {
   name: 'shared-client',
   setup: ({ onResolve }) =>
@@ -38,31 +48,41 @@ const sharedClient: Plugin = {
     ),
 };
 
-const { outputFiles, metafile } = await build({
+const LIBRARY = {
   absWorkingDir: ROOT,
-  // Workers are loaded from the same directory.
-  entryPoints: {
-    main: 'src/kv/cli/main.ts',
-    embedded: 'src/kv/node/embedded/index.ts',
-    'log-worker': 'src/raft/log/log-worker.ts',
-    'table-check-worker': 'src/kv/storage/store/table-check-worker.ts',
-    'script-worker': 'src/kv/server/redis/scripts/script-worker.ts',
-  },
   outdir: OUT,
   bundle: true,
-  // Dynamic imports become separate chunks, so that `quorate get` does not load the server.
-  splitting: true,
   format: 'esm',
   platform: 'node',
   target: 'node20.19',
-  plugins: [sharedClient, requiredPackages, externalPackages(DEPENDENCIES)],
   inject: ['deploy/build/node-globals.ts'],
   // An ES module has no `require`, which `requiredPackages` needs.
   banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
   sourcemap: true,
   sourcesContent: false,
-  metafile: true,
   write: false,
+} satisfies BuildOptions;
+
+const { outputFiles, metafile } = await build({
+  ...LIBRARY,
+  // Workers are loaded from the same directory.
+  entryPoints: {
+    main: 'src/kv/cli/main.ts',
+    embedded: 'src/kv/node/embedded/index.ts',
+    'log-worker': 'src/raft/log/log-worker.ts',
+    'script-worker': 'src/kv/server/redis/scripts/script-worker.ts',
+  },
+  // Dynamic imports become separate chunks, so that `quorate get` does not load the server.
+  splitting: true,
+  plugins: [sharedClient, requiredPackages, externalPackages(DEPENDENCIES)],
+  metafile: true,
+});
+
+// A snapshot waits for this worker to start. With the shared chunks, that takes longer than checking 10 MiB of tables.
+const tableCheckWorker = await build({
+  ...LIBRARY,
+  entryPoints: ['src/kv/storage/store/table-check-worker.ts'],
+  plugins: [usedModulesOnly, requiredPackages, externalPackages(DEPENDENCIES)],
 });
 
 const bundledProgram: Plugin = {
@@ -95,7 +115,7 @@ const engineFiles = ['redis_lua.mjs', 'redis_lua.wasm'].map((name) => ({
   path: join(OUT, name),
   contents: readFileSync(join(ROOT, 'node_modules/lua-redis-wasm/dist', name)),
 }));
-replaceFiles(OUT, [licenses, ...engineFiles, ...outputFiles]);
+replaceFiles(OUT, [licenses, ...engineFiles, ...outputFiles, ...tableCheckWorker.outputFiles]);
 const commonJs = { path: join(BIN, 'package.json'), contents: Buffer.from('{ "type": "commonjs" }\n') };
 replaceFiles(BIN, [commonJs, ...launcher.outputFiles]);
 chmodSync(join(BIN, 'main.js'), 0o755);
