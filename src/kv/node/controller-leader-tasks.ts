@@ -86,6 +86,7 @@ export class ControllerLeaderTasks {
 
   start(): void {
     this.#timer = every(this.#options.clock, TICK_MS, () => this.check());
+    this.#options.losses.onClaim(() => this.#members?.hurry());
   }
 
   /** Null unless this node leads the controller. */

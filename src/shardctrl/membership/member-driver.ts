@@ -85,6 +85,11 @@ export class MemberDriver {
     const replacingMap = map?.replacing?.length ? map : null;
     if (replacingMap === this.#replacingMap) return;
     this.#replacingMap = replacingMap;
+    this.hurry();
+  }
+
+  /** Starts a round of repairs now, and the next ones after short pauses. */
+  hurry(): void {
     this.#hurryUntilMs = this.#scope.clock.monotonicMs() + HURRY.forMs;
     this.#repairNow();
   }

@@ -70,6 +70,19 @@ describe('replacing a node', () => {
     expect(cluster.scheduler.nowMs - startMs).toBeLessThan(1_000);
   });
 
+  it.each([0, 300, 600])('admits a node as soon as it starts, %i ms after a regular round', async (offsetMs) => {
+    const cluster = await populatedCluster();
+    cluster.kill('n3');
+    cluster.wipe('n3', 'everything');
+    await cluster.scheduler.runFor(10_000);
+    unwrap(await replace(cluster, 'n3'));
+    await cluster.scheduler.runFor(10_000 + offsetMs);
+    await cluster.start('n3');
+    const startMs = cluster.scheduler.nowMs;
+    await cluster.until(() => incarnationOf(mapOf(cluster), 'n3') !== 'i-n3', 'the readmission');
+    expect(cluster.scheduler.nowMs - startMs).toBeLessThan(200);
+  });
+
   it('admits a node that starts later, at a new address', { tags: 'slow' }, async () => {
     const cluster = await populatedCluster();
     cluster.kill('n3');

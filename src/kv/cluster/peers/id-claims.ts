@@ -38,6 +38,8 @@ interface IdClaimsOptions {
   readonly markers: Markers;
   readonly liveness: { probe(node: NodeId): Promise<boolean>; lastHeartbeat(node: NodeId): PeerReport | null };
   readonly event: EventSink;
+  /** Called for the first claim of an incarnation, not for its renewals. */
+  readonly onClaim: () => void;
   readonly failed: (error: unknown) => void;
 }
 
@@ -60,7 +62,9 @@ export class IdClaims {
     // The member's own report admits nobody, because it counts only while the member is healthy.
     if (clusterId === null && node !== self) return;
     const others = this.#claims.filter((claim) => claim.incarnation !== incarnation);
+    const isNew = others.length === this.#claims.length;
     this.#claims = [...others, { node, incarnation, expiresMs: clock.monotonicMs() + CLAIM_TTL_MS }].slice(-MAX_CLAIMS);
+    if (isNew) this.#options.onClaim();
   }
 
   /** Remembers the duplicates that a peer has found, in case that peer is down when the member reboots. */

@@ -33,6 +33,7 @@ interface LossReportsOptions {
 
 export class LossReports {
   readonly #options: LossReportsOptions;
+  readonly #claimListeners: (() => void)[] = [];
   #local: LossReport | undefined;
 
   constructor(options: LossReportsOptions) {
@@ -48,6 +49,17 @@ export class LossReports {
     const { unfit } = this.#options.shortage;
     this.#local = corrupt.length + unfit.length + claims.length === 0 ? undefined : { corrupt, unfit, claims };
     return this.#local;
+  }
+
+  /** A claimant dials every node, so the controller leader need not wait for a heartbeat to learn of it. */
+  reportClaim(): void {
+    this.refresh();
+    for (const listener of this.#claimListeners) listener();
+  }
+
+  /** Calls `listener` when this node has rejected a new claimant. */
+  onClaim(listener: () => void): void {
+    this.#claimListeners.push(listener);
   }
 
   corruptReplicas(node: NodeId): readonly CorruptReplica[] {

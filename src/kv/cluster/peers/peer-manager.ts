@@ -142,10 +142,14 @@ export class PeerManager {
       event,
     });
     this.registrar = new JoinRegistrar({ controller, event, failed });
-    this.#claims = new IdClaims({ ...options, self: self.id });
+    this.#claims = new IdClaims({ ...options, self: self.id, onClaim: () => this.losses.reportClaim() });
     const reportFrom = (peer: NodeId) => (liveness.isHealthy(peer) ? liveness.lastHeartbeat(peer)?.losses : undefined);
     const { shortage } = options.health;
     this.losses = new LossReports({ self: self.id, host, maps, shortage, claims: this.#claims, reportFrom });
+    /** Sends every peer a handshake, also while its link is backing off. */
+    const announce = (): void => {
+      for (const { address } of addressBook.peers().values()) transport.discover(address).catch(failed);
+    };
     this.readmission = new Readmission({
       self,
       clock,
@@ -153,6 +157,7 @@ export class PeerManager {
       maps,
       hasClusterId: () => this.#clusterId !== null,
       saveClusterId: (clusterId) => this.#saveClusterId(clusterId),
+      announce,
       fatal: options.fatal,
     });
     this.removedIds = new RemovedIds(clock, maps);
@@ -166,9 +171,7 @@ export class PeerManager {
       activeRequests: requests.active,
       onDisconnect: (reason) => this.#disconnect(reason),
       onGraceEnded: () => this.#updateTransport(),
-      announce: () => {
-        for (const { address } of addressBook.peers().values()) transport.discover(address).catch(failed);
-      },
+      announce,
     });
     this.#discovery = new SeedDiscovery({
       self: self.id,

@@ -18,6 +18,7 @@ interface ReadmissionOptions {
   readonly maps: ShardMapCache;
   readonly hasClusterId: () => boolean;
   readonly saveClusterId: (clusterId: string) => void;
+  readonly announce: () => void;
   readonly fatal: (error: Error) => void;
 }
 
@@ -55,13 +56,16 @@ export class Readmission {
   }
 
   async #adopt(clusterId: string): Promise<void> {
-    const { host, clock, saveClusterId } = this.#options;
+    const { host, clock, saveClusterId, announce } = this.#options;
     // `remove` does nothing while the replica is still being created.
     while (host.has(CONTROLLER_GROUP) && !this.#closed) {
       await host.remove(CONTROLLER_GROUP);
       await delay(clock, RETRY_MS);
     }
-    if (!this.#closed) saveClusterId(clusterId);
+    if (this.#closed) return;
+    saveClusterId(clusterId);
+    // Only a handshake with the cluster id counts as a claim, and the rejected links wait before their next one.
+    announce();
   }
 
   close(): void {
