@@ -250,6 +250,11 @@ export interface EngineRange {
   readonly maxBytes?: number;
   /** The engine may return this instead of reading the rows' values, which are all the same or not needed. */
   readonly value?: Buffer;
+  /**
+   * Only the number of rows and the last key are needed. The engine may return the last row in place of each other one,
+   * and then exceed `maxBytes`. Requires `value`.
+   */
+  readonly isCount?: boolean;
   /** Only this many leading bytes of each value are needed. A cache may omit the rest of a large value. */
   readonly headBytes?: number | undefined;
   /** Start with the last row and descend. A snapshot must have been taken as `reversible`. */

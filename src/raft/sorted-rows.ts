@@ -70,8 +70,10 @@ export async function rangeWith(
 ): Promise<EngineRow[]> {
   const rows: EngineRow[] = [];
   let { gte, lt, limit = Infinity, maxBytes = Infinity } = range;
+  // Merging a change needs the keys around it.
+  const isCount = range.isCount === true && firstAtLeast(changes, gte) === firstAtLeast(changes, lt);
   while (limit > 0) {
-    const page = await base({ ...range, gte, lt });
+    const page = await base({ ...range, gte, lt, isCount });
     // The page may have stopped at a limit, so later changes must wait for the rows that precede them.
     const last = isLastPage(page, range) ? undefined : page.at(-1)!.key;
     const [from, to] = range.reverse ? [last ?? gte, lt] : [gte, last ? Buffer.concat([last, Buffer.of(0)]) : lt];

@@ -2,6 +2,7 @@
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { EngineOp, EngineRow, EngineSnapshot, StateEngine, StateEngines } from '../../src/raft/index.js';
+import { snapshotWith } from '../../src/raft/sorted-rows.js';
 
 export interface StateEnginesHarness {
   readonly engines: StateEngines;
@@ -145,6 +146,29 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         expect(keysOf(await engine.range({ gte: bytes('bb'), lt: bytes('cb') }))).toEqual(['c', 'ca']);
         expect(keysOf(await engine.range({ gte: bytes('c'), lt: bytes('c') }))).toEqual([]);
         expect(keysOf(await engine.range({ gte: bytes('d'), lt: bytes('a') }))).toEqual([]);
+      });
+
+      it('can be counted, whatever bytes the keys and bounds have, and under unwritten changes', async () => {
+        const keys = ['k', 'k\0', 'k\0\0', 'k\xc3', 'k\xc3\xa4', 'k\xed\xa0\x80', 'k\xef\xbf\xbd', 'k\xff', 'l'];
+        await engine.write(
+          [...keys, ...Array.from({ length: 1_500 }, (_, i) => numbered(i))].map((key) => put(key, '')),
+        );
+        const changes = [
+          del(numbered(3)),
+          put(numbered(5), ''),
+          put(`${numbered(7)}+`, ''),
+          put(`${numbered(8)}+`, ''),
+        ];
+        for (const snapshot of [engine.snapshot(), snapshotWith(changes, engine.snapshot())]) {
+          for (const [gte, lt] of keys.flatMap((from, i) => [...keys.slice(i + 1), 'm'].map((to) => [from, to]))) {
+            for (const limit of [1, 3, 20, 2_000]) {
+              const range = { gte: bytes(gte!), lt: bytes(lt!), limit, value: bytes('') };
+              const [rows, counted] = [await snapshot.range(range), await snapshot.range({ ...range, isCount: true })];
+              expect([counted.length, counted.at(-1)]).toEqual([rows.length, rows.at(-1)]);
+            }
+          }
+          await snapshot.close();
+        }
       });
 
       it('stop at the row limit', async () => {
@@ -357,6 +381,11 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
           // After a write, an engine may use a different read path for snapshots.
           if (reader === snapshot) await engine.write([put('a', 'later')]);
         }
+      });
+
+      it('are never left out of a count', async () => {
+        const count = { ...range, limit: COUNT - 500, value: bytes(''), isCount: true };
+        await expect(snapshot.range(count)).rejects.toMatchObject(corruption);
       });
 
       it.each([1, 100])('are never left out of reverse pages of %i rows', async (limit) => {

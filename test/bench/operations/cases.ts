@@ -39,8 +39,10 @@ export interface Group extends Omit<Keys, 'count'> {
   readonly cases: readonly Case[];
 }
 
+const NAME_DIGITS = 9;
+
 const namesOf = ({ prefix, count }: Keys): string[] =>
-  Array.from({ length: count }, (_, i) => prefix + String(i).padStart(9, '0'));
+  Array.from({ length: count }, (_, i) => prefix + String(i).padStart(NAME_DIGITS, '0'));
 
 const upTo = (total: number) => (count: number) => Math.min(100, Math.ceil(total / count));
 
@@ -134,12 +136,36 @@ const WITHOUT_PEER: readonly Case[] = [
   },
 ];
 
+/** With many keys on both sides of a range, a count cannot use the totals of the shards. */
+const AMONG_OTHERS: readonly Case[] = [
+  {
+    ...put,
+    name: 'put keys among others',
+    setUp: (tools, keys) =>
+      batch(
+        tools,
+        ['a/', 'z/'].flatMap((prefix) => putsOf({ ...keys, prefix, count: 1_000 })),
+      ),
+  },
+  { ...count, name: 'count all of those' },
+  ...[10, 1_000].map(
+    (most): Case => ({
+      name: `count up to ${most} of those`,
+      repeats: () => 100,
+      run: (tools, keys) => {
+        const prefix = keys.prefix + '0'.repeat(NAME_DIGITS - Math.log10(most));
+        return count.run(tools, { ...keys, prefix, count: Math.min(most, keys.count) });
+      },
+    }),
+  ),
+];
+
 const increments: Case = {
   name: 'batch of increments of one key',
   run: (tools, { prefix, count }) => batch(tools, Array(count).fill({ op: 'incr', key: prefix })),
 };
 
-/** Leases come last, because their keys stay. */
+/** Leases and counts come last, because their keys stay. */
 export const GROUPS = {
   keys: { prefix: 'keys/', valueBytes: 100, share: 1, cases: KEYS },
   redis: { prefix: databasePrefix(0), valueBytes: 100, share: 1, cases: REDIS },
@@ -152,4 +178,5 @@ export const GROUPS = {
     share: 1 / 40,
     cases: [{ name: 'grant a lease, put with it, renew', etcd: 'leases', run: useLeases }],
   },
+  counts: { prefix: 'counted/', valueBytes: 100, share: 1, cases: AMONG_OTHERS },
 } as const satisfies Record<string, Group>;

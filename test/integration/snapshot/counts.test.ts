@@ -4,6 +4,7 @@ import { Finisher } from '../../../src/kv/data/txn/finisher.js';
 import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { spyOn } from '../../sim/common/spy.js';
+import { SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { put, SimCluster } from '../../support/sim-cluster.js';
 import { SimRedis } from '../../support/sim-redis.js';
 import { reshard } from '../scenarios/helpers.js';
@@ -82,6 +83,34 @@ it.each([[[]], [[1]]])(
     if (heavyShards.length === 0) expect(probe.counted).toBe(300);
   },
 );
+
+it('does not read the keys around a range again for each count', async () => {
+  const others = Array.from({ length: 300 }, (_, i) => [`a${i}`, `z${i}`]).flat();
+  const { cluster, count } = await setUp([...named('k', 100), ...others], []);
+  // Lets the rows reach the engines.
+  await cluster.scheduler.runFor(5_000);
+  expect(await count(`prefix=${PREFIX}`, 'n1')).toBe(100);
+  const keys: string[] = [];
+  onTestFinished(
+    spyOn(
+      SimEngine.prototype,
+      'snapshot',
+      (take) =>
+        function (this: SimEngine, reversible) {
+          const snapshot = take.call(this, reversible);
+          const range: typeof snapshot.range = async (range) => {
+            const rows = await snapshot.range(range);
+            keys.push(...rows.map(({ key }) => key.toString('latin1', 1)));
+            return rows;
+          };
+          return { ...snapshot, range };
+        },
+    ),
+  );
+  expect(await count(`prefix=${PREFIX}`, 'n1')).toBe(100);
+  expect(keys).not.toEqual([]);
+  expect(keys.filter((key) => others.includes(key))).toEqual([]);
+});
 
 it.each([5, 100])('omits %i expired keys that are still stored', { tags: 'slow' }, async (expired) => {
   const { cluster, count } = await setUp();

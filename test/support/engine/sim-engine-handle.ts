@@ -29,10 +29,10 @@ interface Found {
   readonly upTo: Uint8Array;
 }
 
-function readRange(rows: OrderedRows, { gte, lt, limit, maxBytes, reverse }: EngineRange): Found {
+function readRange(rows: OrderedRows, { gte, lt, limit, maxBytes, reverse, isCount }: EngineRange): Found {
   const found: EngineRow[] = [];
   const rowsMax = limit ?? Number.POSITIVE_INFINITY;
-  const bytesMax = maxBytes ?? Number.POSITIVE_INFINITY;
+  const bytesMax = (isCount ? undefined : maxBytes) ?? Number.POSITIVE_INFINITY;
   if (rowsMax <= 0) return { rows: found, from: gte, upTo: gte };
   let bytes = 0;
   let more = true;
@@ -43,6 +43,7 @@ function readRange(rows: OrderedRows, { gte, lt, limit, maxBytes, reverse }: Eng
     more = found.length < rowsMax && bytes < bytesMax;
     return more;
   });
+  if (isCount) found.fill(found.at(-1)!);
   const stop = more ? undefined : found.at(-1)!.key;
   return reverse ? { rows: found, from: stop ?? gte, upTo: lt } : { rows: found, from: gte, upTo: stop ?? lt };
 }

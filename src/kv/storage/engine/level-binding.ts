@@ -17,12 +17,13 @@ export type RowIterator = Iterator<Db, Uint8Array, Buffer>;
 interface IteratorOptions {
   readonly gte: Uint8Array;
   readonly lt: Uint8Array;
+  readonly keyEncoding?: 'buffer' | 'utf8';
   readonly values?: boolean;
   readonly reverse?: boolean;
   readonly highWaterMarkBytes: number;
 }
 
-interface OpenIterator {
+export interface OpenIterator {
   readonly iterator: RowIterator;
   /** Ends the iteration. Rejects with LEVEL_CORRUPTION if it has skipped an unreadable block. */
   abortAndCheck(): Promise<void>;

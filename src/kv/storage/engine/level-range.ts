@@ -12,8 +12,9 @@
  * without affecting compaction.
  */
 
+import { isUtf8 } from 'node:buffer';
 import type { EngineRange, EngineRow } from '../../../raft/index.js';
-import { type Db, type NativeSnapshot, openIterator, type RowIterator } from './level-binding.js';
+import { type Db, type NativeSnapshot, type OpenIterator, openIterator, type RowIterator } from './level-binding.js';
 import { SerialQueue } from './serial-queue.js';
 
 const PAGE_ROWS = 1000;
@@ -26,8 +27,14 @@ const BEFORE_SENTINEL = Buffer.concat([SENTINEL_KEY.subarray(1), Buffer.of(0)]);
 const ALL: EngineRange = { gte: Buffer.alloc(0), lt: SENTINEL_KEY };
 
 /** The iterator stays valid after `snapshot` is closed. */
-const iterate = (db: Db, { gte, lt, maxBytes = PAGE_BYTES, value, reverse }: EngineRange, snapshot: NativeSnapshot) =>
+const iterate = (
+  db: Db,
+  { gte, lt, maxBytes = PAGE_BYTES, value, reverse }: EngineRange,
+  snapshot: NativeSnapshot,
+  keyEncoding: 'buffer' | 'utf8' = 'buffer',
+) =>
   openIterator(db, snapshot, {
+    keyEncoding,
     gte,
     lt,
     reverse: reverse === true,
@@ -45,13 +52,38 @@ export async function readRange(db: Db, range: EngineRange, snapshot: NativeSnap
   if ((range.limit ?? 1) <= 0) return rows;
   const now = snapshot ?? db.snapshot();
   const { iterator, abortAndCheck } = iterate(db, range, now);
+  // Both iterators are opened now, because the snapshot may be released during the first read.
+  const text = range.isCount && isUtf8(range.gte) && isUtf8(range.lt) ? iterate(db, range, now, 'utf8') : null;
   if (snapshot === null) void now.close();
   try {
+    const counted = text === null ? null : await countAsText(text, range);
+    if (counted !== null) return counted;
     if ((await readRows(iterator, range, rows)) !== null) await abortAndCheck();
     return rows;
   } finally {
-    await iterator.close();
+    await Promise.all([iterator.close(), text?.iterator.close()]);
   }
+}
+
+/**
+ * Counts rows with an iterator that returns keys as strings, which cost half as much as buffers. Returns null if a page
+ * ends with a key that is not UTF-8, because its bytes are lost. The first page is small, so that binary keys waste little.
+ */
+async function countAsText(
+  { iterator, abortAndCheck }: OpenIterator,
+  { limit = Number.POSITIVE_INFINITY, value }: EngineRange,
+): Promise<EngineRow[] | null> {
+  let count = 0;
+  let last = '';
+  while (count < limit) {
+    const page = await iterator.nextv(Math.min(count === 0 ? FIRST_PAGE_ROWS : PAGE_ROWS, limit - count));
+    if (page.length === 0) break;
+    count += page.length;
+    last = String(page.at(-1)![0]);
+    if (last.includes('\ufffd')) return null;
+  }
+  if (count >= limit) await abortAndCheck();
+  return Array(count).fill({ key: Buffer.from(last), value });
 }
 
 /**

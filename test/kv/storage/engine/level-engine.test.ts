@@ -70,6 +70,13 @@ it('completes a flush without waiting for other compactions', async () => {
   release();
 });
 
+it('creates no buffer for each counted key', async () => {
+  const value = Buffer.alloc(0);
+  await engine.write(['b1', 'b2', 'b3'].map((key) => ({ key: Buffer.from(key), value })));
+  const rows = await engine.range({ gte: Buffer.from('b'), lt: Buffer.from('c'), value, isCount: true });
+  expect(rows.map(({ key }) => String(key))).toEqual(['b3', 'b3', 'b3']);
+});
+
 it('returns the given value for a constant range, before and after a write', async () => {
   const value = Buffer.from('same');
   const rows = ['b1', 'b2', 'c'].map((key) => ({ key: Buffer.from(key), value }));

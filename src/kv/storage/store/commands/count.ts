@@ -20,17 +20,25 @@ import {
 import { lockName } from '../format/txn-keys.js';
 import type { CountRequest, ListPage } from '../format/types.js';
 import type { StoreState } from '../state/store-state.js';
-import { collect, NO_VALUE, readFrom, type ServedSlots, viewOf } from './list.js';
+import { collect, NO_VALUE, type RangeReads, readFrom, readNow, type ServedSlots, viewOf } from './list.js';
 
 const KEY_READ = { limit: 4_000, maxBytes: 1024 * 1024, value: NO_VALUE } as const;
 /** Keeps the last reads of a page from shrinking to single rows among the rows of unserved slots. */
 const EXTRA_ROWS = 16;
-const RESERVED_ROWS = { gte: recordKey(RESERVED_START), lt: tableStart(Table.Record + 1), maxBytes: 4 * 1024 * 1024 };
+const USER_ROWS = { gte: tableStart(Table.Record), lt: recordKey(RESERVED_START) };
+const RESERVED_ROWS = { gte: USER_ROWS.lt, lt: tableStart(Table.Record + 1), maxBytes: 4 * 1024 * 1024 };
 /** If few keys lie outside the range, as for Redis's DBSIZE, it is cheaper to subtract those from the shard's total. */
 const OUTSIDE_READ = { limit: 100, maxBytes: 128 * 1024 } as const;
 /** Shards that count N keys each stop about √(2N) keys apart. Listing this many times √N more nearly always spans that. */
 const OVERLAP = 4;
 const BLANK_RECORD = { value: NO_VALUE, contentType: '', revision: 0, version: 0 } as const;
+
+/** The number of keys before `end`. If `isComplete`, the range has no others. */
+interface Counted {
+  readonly keys: number;
+  readonly end: Buffer;
+  readonly isComplete: boolean;
+}
 
 /** Only `key` and `expiresMs` of the page's items are meaningful. Rejects with `CorruptStateError`. */
 export async function countPage(
@@ -51,13 +59,17 @@ export async function countPage(
   const snapshot = rows.snapshotRange({ gte: tableStart(Table.Record), lt: index.lt }, false);
   try {
     // Both can begin with many deleted rows. Reads that start at once skip those off the event loop.
-    const [due, outside] = await Promise.all([snapshot.range(index), rowsOutside(snapshot, request)]);
+    const [due, outside] = await Promise.all([snapshot.range(index), rowsOutside(rows, snapshot, request)]);
     // With too many entries in the expiry index, it is cheaper to take the expiry times from the records.
     if (!isLastPage(due, index)) return await readFrom(snapshot, collect(view, request));
-    const counted =
+    const { isComplete, ...counted } =
       outside === null
-        ? await countRows(snapshot, isServed, request)
-        : { keys: servedKeys - outside.filter(isServed).length, end: Buffer.from(end ?? RESERVED_START) };
+        ? await countRows(snapshot, servesAll ? null : isServed, request)
+        : {
+            keys: servedKeys - outside.filter(isServed).length,
+            end: Buffer.from(end ?? RESERVED_START),
+            isComplete: true,
+          };
     const expiring = due
       .filter(isServed)
       .map(({ key }) => ({ ...BLANK_RECORD, key: subjectOfExpiry(key), expiresMs: timeOfExpiry(key) }))
@@ -65,7 +77,9 @@ export async function countPage(
       .sort((a, b) => a.key.compare(b.key));
     const live = expiring.filter(({ key, expiresMs }) => expiresMs > clockMs || view.locked.has(lockName(key)));
     const overlap = Math.min(limit, Math.ceil(OVERLAP * Math.sqrt(request.maxKeys)));
-    const rest = await readFrom(snapshot, collect(view, { ...request, start: counted.end, limit: overlap }));
+    const rest: ListPage = isComplete
+      ? { items: [], served: served.ranges, next: null }
+      : await readFrom(snapshot, collect(view, { ...request, start: counted.end, limit: overlap }));
     return {
       ...rest,
       items: [...live, ...rest.items],
@@ -76,29 +90,54 @@ export async function countPage(
   }
 }
 
-/** Returns all records that are not in the range, or null if there are too many. */
-async function rowsOutside(snapshot: EngineSnapshot, { start, end }: CountRequest): Promise<EngineRow[] | null> {
-  const ranges = [
-    ...(start.length === 0 ? [] : [{ ...OUTSIDE_READ, gte: tableStart(Table.Record), lt: recordKey(start) }]),
-    ...(end === null ? [] : [{ ...OUTSIDE_READ, gte: recordKey(end), lt: RESERVED_ROWS.gte }]),
-  ];
-  const pages = ranges.length === 0 ? [] : await Promise.all(ranges.map((range) => snapshot.range(range)));
-  if (!pages.every((rows, i) => isLastPage(rows, ranges[i]!))) return null;
+/** Returns all records that are not in the range, or null if there are too many. Call it at the instant of `snapshot`. */
+async function rowsOutside(
+  rows: ViewableRows,
+  snapshot: EngineSnapshot,
+  request: CountRequest,
+): Promise<EngineRow[] | null> {
+  // Most counts have too many keys before their range. Those are the shard's first rows, and so are usually cached.
+  const others = await readNow(rows, readBeside(request), USER_ROWS);
+  if (others === null) return null;
   const reserved = await snapshot.range(RESERVED_ROWS);
-  return isLastPage(reserved, RESERVED_ROWS) ? [...pages.flat(), ...reserved] : null;
+  return isLastPage(reserved, RESERVED_ROWS) ? [...others, ...reserved] : null;
 }
 
-/** Counts the first records of the range without reading their values, so the number includes expired keys. */
-async function countRows(snapshot: EngineSnapshot, isServed: (row: EngineRow) => boolean, request: CountRequest) {
+/** Reads the user's records before and after the range. Gives up at the first side that has too many. */
+function* readBeside({ start, end }: CountRequest): RangeReads<EngineRow[] | null> {
+  const found: EngineRow[] = [];
+  const sides = [
+    ...(start.length === 0 ? [] : [{ ...OUTSIDE_READ, gte: USER_ROWS.gte, lt: recordKey(start) }]),
+    ...(end === null ? [] : [{ ...OUTSIDE_READ, gte: recordKey(end), lt: USER_ROWS.lt }]),
+  ];
+  for (const side of sides) {
+    const rows = yield side;
+    if (!isLastPage(rows, side)) return null;
+    found.push(...rows);
+  }
+  return found;
+}
+
+/**
+ * Counts the first records of the range without reading their values, so the number includes expired keys.
+ * @param isServed null if all rows are
+ */
+async function countRows(
+  snapshot: EngineSnapshot,
+  isServed: ((row: EngineRow) => boolean) | null,
+  request: CountRequest,
+): Promise<Counted> {
   const lt = recordKey(request.end ?? RESERVED_START);
   let gte = recordKey(request.start);
   let keys = 0;
+  let isComplete = false;
   do {
-    const range = { ...KEY_READ, gte, lt, limit: Math.min(KEY_READ.limit, request.maxKeys - keys + EXTRA_ROWS) };
+    const limit = Math.min(KEY_READ.limit, request.maxKeys - keys + EXTRA_ROWS);
+    const range = { ...KEY_READ, gte, lt, limit, isCount: isServed === null };
     const rows = await snapshot.range(range);
-    keys += rows.filter(isServed).length;
+    keys += isServed === null ? rows.length : rows.filter(isServed).length;
     if (rows.length > 0) gte = keyAfter(rows.at(-1)!.key);
-    if (isLastPage(rows, range)) break;
-  } while (keys < request.maxKeys && request.hasTime());
-  return { keys, end: keyOfRecord(gte) };
+    isComplete = isLastPage(rows, range);
+  } while (!isComplete && keys < request.maxKeys && request.hasTime());
+  return { keys, end: keyOfRecord(gte), isComplete };
 }
