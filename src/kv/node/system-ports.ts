@@ -27,27 +27,36 @@ export const systemClock: Clock = {
 
 /** The system clock for one node. `close` cancels its timers, so that a stopped node never keeps the process alive. */
 export function createNodeClock(): Clock & { close(): void } {
-  const pending = new Set<Timer>();
+  // A `Set` would keep the callbacks of finished timers alive (docs/design/raft.md, "Garbage collection").
+  const pending: { readonly timer: Timer; at: number }[] = [];
   let closed = false;
   return {
     ...systemClock,
     after(delayMs, run) {
-      const cancel = (): void => {
-        pending.delete(timer);
-        timer.cancel();
+      if (closed) return { cancel() {} };
+      const forget = (): void => {
+        if (pending[entry.at] !== entry) return;
+        const last = pending.pop()!;
+        if (last === entry) return;
+        pending[entry.at] = last;
+        last.at = entry.at;
       };
       const timer = after(delayMs, () => {
-        pending.delete(timer);
+        forget();
         run();
       });
-      if (closed) timer.cancel();
-      else pending.add(timer);
-      return { cancel };
+      const entry = { timer, at: pending.length };
+      pending.push(entry);
+      return {
+        cancel() {
+          forget();
+          timer.cancel();
+        },
+      };
     },
     close() {
       closed = true;
-      for (const timer of pending) timer.cancel();
-      pending.clear();
+      for (const { timer } of pending.splice(0)) timer.cancel();
     },
   };
 }
