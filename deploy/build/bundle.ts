@@ -19,12 +19,13 @@ const DEPENDENCIES = Object.keys(root.dependencies);
 /**
  * Loads the larger CommonJS libraries with `require`, which takes about half as long as `import`. To import CommonJS,
  * Node.js first scans it for the names of its exports. And axios is one file for `require`, but dozens for `import`.
- * Importing zod opens all its locales at once, which fails under a low limit on open files.
+ * Importing zod opens all its locales at once, which fails under a low limit on open files. Importing `node:http` reads all
+ * its exports, and one of them loads the implementation of `fetch`.
  */
 const requiredPackages: Plugin = {
   name: 'required-packages',
   setup({ onResolve, onLoad }) {
-    const filter = /^(@opentelemetry\/.*|axios|express|pino|yaml|zod)$/;
+    const filter = /^(@opentelemetry\/.*|axios|express|node:http|pino|yaml|zod)$/;
     onResolve({ filter, namespace: 'file' }, ({ path }) => ({ path, namespace: 'required' }));
     onLoad({ filter, namespace: 'required' }, ({ path }) => ({ contents: `module.exports = require('${path}');` }));
   },

@@ -12,10 +12,19 @@ const command = process.argv
   .slice(2)
   .find((arg, i, args) => !arg.startsWith('-') && !/^-[^=]+$/.test(args[i - 1] ?? ''));
 
+/**
+ * Node.js loads its implementation of `fetch` when one of these globals is first read, which takes about a tenth of a short
+ * command's time. The program uses none of them, but axios reads them as it loads, and works without them.
+ */
+function removeFetch(): void {
+  for (const name of ['fetch', 'FormData', 'Request', 'Response']) Reflect.deleteProperty(globalThis, name);
+}
+
 if (command === 'node' && process.pid === 1) {
   runAsInit();
 } else {
   if (command === 'node') tuneRuntime();
+  else removeFetch();
   if (process.pid === 1) exitOnUnhandledSignals();
   void import('./main.js');
 }

@@ -43,6 +43,17 @@ test('prints help, version and completions to stdout', async () => {
   expect([offered.exit, offered.out]).toEqual([0, expect.stringContaining('--ttl')]);
 });
 
+test('get does not load the implementation of fetch', async () => {
+  const node = await fakeNode(() => json(404, { code: 'key_not_found', detail: 'no such key' }));
+  const report = `process.on('exit', () => console.error(process.moduleLoadList.join()))`;
+  const env = { NODE_OPTIONS: `--import data:text/javascript,${encodeURIComponent(report)}` };
+  const { err } = await runCli(['get', 'k', '--endpoints', node.url], { env });
+  await node.close();
+  expect(err).toContain('key not found');
+  expect(err).toContain('NativeModule _http_client');
+  expect(err).not.toContain('undici');
+});
+
 test.skipIf(!existsSync('/dev/full'))('exits with 1 when stdout cannot be written', async () => {
   const child = new Child('sh', ['-c', 'exec "$0" "$@" > /dev/full', process.execPath, PROGRAM, 'config', 'print'], {
     env: cleanEnvironment({ QUORATE_ID: 'n1', QUORATE_DATA_DIR: '/d' }),
