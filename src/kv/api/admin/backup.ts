@@ -78,7 +78,10 @@ export const backupReceipt = component('BackupReceipt', {
 });
 
 const withdrawal = component('BackupWithdrawal', {
-  restorable: z.iso.datetime({ offset: true }).nullable().describe('The newest point that is known to be intact'),
+  restorable: z.iso
+    .datetime({ offset: true })
+    .nullable()
+    .describe('The newest point that is known to be intact; null if there is none'),
 });
 
 export const backupRoutes = {
@@ -88,7 +91,7 @@ export const backupRoutes = {
     summary: 'Pin a view of every shard as of one instant, for 30 s unless renewed',
     permission: 'backup',
     body: z.strictObject({
-      max_pause_ms: integerIn(1, 5_000).default(500).describe('The longest time that writes may be paused'),
+      max_pause_ms: integerIn(1, 5_000).default(500).describe('The longest time that each attempt may pause writes'),
       point: z
         .enum(['busy', 'idle'])
         .optional()
@@ -109,7 +112,7 @@ export const backupRoutes = {
         .enum(['unfinished', 'leases'])
         .optional()
         .describe('Only what the history lacks: the writes of unfinished transactions, or leases and lock queues'),
-      cursor: base64url.default('').describe('From the previous page'),
+      cursor: base64url.default('').describe('From the previous page, in base64url'),
     }),
     response: binary,
     errors: VIEW_ERRORS,

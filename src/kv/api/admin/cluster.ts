@@ -93,7 +93,9 @@ const cluster = component('Cluster', {
   cluster_id: z.string(),
   epoch: z.int(),
   health: z.string().describe('A one-line summary'),
-  tolerates: tolerance.describe('How many can fail now with every group keeping a connected majority'),
+  tolerates: tolerance.describe(
+    'How many can fail now with every group keeping a connected majority, in the worst case; 0 if a group has no leader',
+  ),
   findings: z.array(finding).describe('Most severe first'),
   nodes: z.array(node),
   shards: z.array(shard),
@@ -119,12 +121,14 @@ const cluster = component('Cluster', {
   missing_replicas: z.array(missingReplica).describe('Replicas on nodes that are down'),
   rebuilds: z
     .array(missingReplica.pick({ group: true, node: true }).extend({ cause: z.string() }))
-    .describe('Lost or corrupt replicas that are being rebuilt on their own node'),
+    .describe('Lost or corrupt replicas that are being rebuilt on their own node, or are waiting for disk space there'),
   snapshot_transfers: z.array(snapshotTransfer).optional().describe('Snapshots in flight, if any'),
   diverged_replicas: z
     .array(missingReplica.pick({ group: true, node: true }).extend({ cause: z.string() }))
     .optional()
-    .describe('Replicas that have stopped because they disagree with their group about committed writes, if any'),
+    .describe(
+      'Replicas that have stopped because they disagree with their group about committed writes, if any. Their state as members is `damaged`',
+    ),
 });
 
 const map = component('Map', {
@@ -175,7 +179,9 @@ export const clusterRoutes = {
     permission: 'monitor',
     query: z
       .object({
-        epoch: integerIn(0).optional().describe('Return the map of this epoch'),
+        epoch: integerIn(0)
+          .optional()
+          .describe('Return the map of this epoch. Epoch 1 and at least the last 1,024 are kept'),
         wait_epoch: integerIn(0).optional().describe('Wait for this epoch; on timeout, return the current map'),
       })
       .refine(

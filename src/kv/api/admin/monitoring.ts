@@ -14,7 +14,9 @@ const sample = component('StatsSample', {
   operations_per_s: z.number().describe('Key operations and transactions; each item of a batch counts'),
   key_reads_per_s: z.number().describe('Keys read, also in batches and transactions; lists do not count'),
   key_writes_per_s: z.number().describe('Keys written or deleted, also in batches and transactions'),
-  errors_per_s: z.number().describe('Requests for keys that got status 429 or 5xx'),
+  errors_per_s: z
+    .number()
+    .describe('Requests for keys that got status 429 or 5xx; failed items of a batch do not count'),
   reads: requests.describe('Requests: gets and lists'),
   writes: requests.describe('Requests: puts, updates, deletes and transactions'),
   batches: requests,
@@ -66,7 +68,7 @@ export const event = component('Event', {
   time: timestamp,
   level: eventLevel,
   message: z.string(),
-  nodes: strings.describe('The nodes that logged the event'),
+  nodes: strings.describe('The nodes that logged the event within 5 s'),
   fields: z.record(z.string(), z.string()).describe('Details, such as event, peer, group, plan and reason'),
 });
 

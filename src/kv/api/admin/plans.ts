@@ -58,18 +58,26 @@ const planFields = {
     .min(1)
     .max(3_600_000)
     .optional()
-    .describe('The longest time a slot may be frozen. Default: follows the commit latency, and is at least 50'),
+    .describe('Target for the time that a slot is frozen, not a hard limit. Default: 50, or more if commits are slow'),
   max_rate_bytes: maxRateBytes.optional().describe('Copy rate limit, in bytes per second; splits copy nothing'),
   max_latency_ms: maxLatencyMs.optional(),
-  fast: fast.optional(),
+  fast: fast
+    .optional()
+    .describe('No latency limit for the plan and its cleanup. Cannot be combined with max_latency_ms'),
 };
 
 export const planRequest = z.strictObject(planFields).check(oneLatencyChoice);
 
 const speedRequest = z
   .strictObject({
-    fast: fast.optional().describe("true: no latency limit; false: that of the nodes. Replaces the plan's own limit"),
-    max_latency_ms: maxLatencyMs.optional(),
+    fast: fast
+      .optional()
+      .describe(
+        "true: no latency limit; false: that of the nodes. Replaces the plan's own latency limit, and keeps its copy limit",
+      ),
+    max_latency_ms: maxLatencyMs
+      .optional()
+      .describe("The clients' p99 that the plan and its cleanup may cause. Ends `fast`"),
     max_rate_bytes: maxRateBytes.nullable().optional().describe('Copy rate limit, in bytes per second; null lifts it'),
   })
   .check(oneLatencyChoice)
@@ -81,7 +89,7 @@ const speedRequest = z
 const planMethod = z
   .enum(RESHARD_METHODS)
   .optional()
-  .describe('auto (default): split where possible; copy: never split');
+  .describe('auto (default): split where possible; copy: never split. A split that is retried gets a new shard id');
 
 const reshardRequest = z
   .strictObject({
@@ -90,13 +98,15 @@ const reshardRequest = z
       .min(1)
       .max(SLOT_COUNT)
       .optional()
-      .describe('Default: as many as now. Without this field, `by` and `weights`, no slot moves'),
-    replicas: z.int().min(1).max(99).optional().describe('Replicas of every shard that is not excluded'),
+      .describe('Up to 1,024. Default: as many as now. Without this field, `by` and `weights`, no slot moves'),
+    replicas: z.int().min(1).max(99).optional().describe('Replicas of every shard that is not excluded: 2 to 7'),
     ...planFields,
     method: planMethod,
     by: shareBy
       .optional()
-      .describe('The quantity to distribute evenly; default: as in the last reshard, and at first slots'),
+      .describe(
+        'The quantity to distribute evenly; default: as in the last reshard, and at first slots. keys and bytes need every affected shard to respond',
+      ),
     weights: z
       .record(shardId, z.number().min(MIN_WEIGHT).max(MAX_WEIGHT))
       .optional()
@@ -147,7 +157,7 @@ const move = component('Move', {
   to: z.string(),
   method,
   phase: z.string(),
-  keys: z.int().nullable(),
+  keys: z.int().nullable().describe('Copied so far, including unfinished batches; likewise `bytes`'),
   bytes: z.int().nullable(),
   rate: z.number().nullable().describe('Keys per second since the move started, while it runs'),
   eta_ms: z.int().nullable(),
@@ -225,7 +235,9 @@ const latency = component('Latency', {
 
 const clientLatency = component('ClientLatency', {
   before: latency.describe(`Requests on keys that arrived in the ${LATENCY_BEFORE_PLAN_S} s before the plan`),
-  during: latency.describe('Those that arrived between its start and its end, including any wait for a cutover'),
+  during: latency.describe(
+    'Those that arrived between its start and its end, without the cleanup. Includes failures and waits for a cutover',
+  ),
   missing_nodes: strings.describe('Nodes that did not respond, or that have started since the plan did'),
 });
 
@@ -233,8 +245,12 @@ const history = z.array(component('PlanSummary', { id: z.string(), state: z.stri
 
 export const plan = component('Plan', {
   id: z.string(),
-  state: z.enum(['planned', 'running', 'paused', 'done', 'failed', 'cancelled']),
-  reason: z.string().optional(),
+  state: z
+    .enum(['planned', 'running', 'paused', 'done', 'failed', 'cancelled'])
+    .describe(
+      'planned: not started; done: the sources have also given up their copies, and retired shards have left the map',
+    ),
+  reason: z.string().optional().describe('Why the plan failed or was cancelled'),
   cause: z.string().optional().describe('Why a rebalancing plan, an automatic split or an undo was started'),
   undoes: z.string().optional().describe('The plan that this one undoes. Undo it again to finish an undo that stopped'),
   created: timestamp,
@@ -252,18 +268,30 @@ export const plan = component('Plan', {
   serving: z.boolean().optional().describe('All slots are served by their new owners; absent from dry runs'),
   cleanup: cleanup.optional().describe('The reclamation of disk space; only for the latest plan, once it has ended'),
   longest_pause_ms: z.int().nullable().optional().describe('The longest freeze of any slot; absent from dry runs'),
-  client_latency: clientLatency.optional().describe('Over all nodes; only in GET responses, while nodes have a record'),
-  shares: z.record(z.string(), z.number()).optional().describe('The resulting slot count of each shard'),
+  client_latency: clientLatency
+    .optional()
+    .describe(
+      'Measured in the nodes, without watches; a batch is one request. Only in GET responses, until all nodes have restarted',
+    ),
+  shares: z
+    .record(z.string(), z.number())
+    .optional()
+    .describe(
+      'The resulting slot count of each shard. After a failure or cancellation, this field, new_shards, retired_shards, balance and warnings describe what the plan has reached',
+    ),
   new_shards: z.array(newShard).optional(),
   replica_changes: z.array(replicaChange).optional().describe('Shards that are resized, or relocated after a split'),
   retired_shards: strings.optional(),
   warnings: strings.optional(),
-  history: history.optional().describe('All plans, newest first; only in GET /v1/admin/reshard'),
+  history: history.optional().describe('The plans that are kept, newest first; only in GET /v1/admin/reshard'),
   by: shareBy.optional(),
   excluded_shards: strings.optional(),
   excluded_nodes: strings.optional(),
   balance: z.array(shardBalance).optional(),
-  layout: z.string().optional().describe('Dry runs only. Opaque; send it as `if_layout` to start this plan'),
+  layout: z
+    .string()
+    .optional()
+    .describe('Dry runs only. Opaque; send it as `if_layout` to start this plan. Absent below feature level 5'),
   predicted: predicted.optional().describe('Dry runs only'),
 });
 

@@ -30,7 +30,9 @@ const settings = component('Settings', {
     .refine(lastsAtLeast(MIN_REBUILD_AFTER_MS), 'must be null, or a duration like "10m", from 1s to 36500d')
     .meta({ pattern: DURATION_PATTERN.source })
     .nullable()
-    .describe('How long a node must be down before its replicas are rebuilt elsewhere; null disables rebuilds'),
+    .describe(
+      'How long a node must be down before its replicas are rebuilt elsewhere; null disables rebuilds. A node counts as down after 10 s without contact',
+    ),
   auto_replace: z.boolean().describe('Replace a down node when it restarts with an empty data directory'),
   auto_split_bytes: z
     .int()
@@ -46,7 +48,9 @@ const settings = component('Settings', {
     .describe('How often each shard is verified; null disables the schedule. Absent below feature level 2'),
   audit_writes: auditedPrefixes
     .optional()
-    .describe('Prefixes whose writes get an audit record; "" is all keys. Absent below feature level 5'),
+    .describe(
+      'Prefixes of up to 1,024 bytes whose writes get an audit record; "" is all keys. Absent below feature level 5',
+    ),
 });
 
 /** Any JSON value. */

@@ -4,14 +4,18 @@ import type { Routes } from './route.js';
 import { component, type Infer } from './schemas.js';
 
 export const upgrade = component('Upgrade', {
-  state: z.enum(['finalized', 'blocked', 'ready', 'finalizing']),
+  state: z
+    .enum(['finalized', 'blocked', 'ready', 'finalizing'])
+    .describe(
+      'blocked: a node is older or unreachable, or a plan is not finished; finalizing: the level is committed, but not every shard has logged it; finalized: no node supports a higher level',
+    ),
   level: z.int().describe("The cluster's active feature level"),
   newest_level: z.int().describe('The highest level that any node supports'),
   detail: z.string().describe('A one-line summary, with the next step'),
   nodes: z.array(
     z.object({
       id: z.string(),
-      supported_level: z.int().nullable().describe('Null if the node is unreachable'),
+      supported_level: z.int().nullable().describe("The level of the node's build; null if the node is unreachable"),
       pledged_level: z.int().nullable().describe("Builds below this level refuse the node's data directory"),
     }),
   ),

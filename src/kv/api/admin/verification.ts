@@ -20,10 +20,13 @@ const request = z.strictObject({
     .max(64)
     .optional()
     .transform((plan) => plan ?? null)
-    .describe('A plan whose receipts are checked'),
+    .describe('A plan whose receipts are checked; 409 while any plan is running'),
   mib_per_s: z.int().min(1).max(1_024).default(8).describe('Read rate limit of each node'),
   give_up_ms: z.int().min(1_000).max(86_400_000).default(21_600_000).describe('Time limit for scanning a replica'),
-  repair: z.boolean().optional().describe('Rebuild a replica that differs from an agreeing majority of its shard'),
+  repair: z
+    .boolean()
+    .optional()
+    .describe('Rebuild a replica that differs from an agreeing majority of its shard; at most one per shard'),
 });
 
 const WITHIN_REPLICA = ['rotten', 'records', 'index', 'state', 'remains', 'unreadable'] as const;
@@ -32,7 +35,17 @@ const BETWEEN_REPLICAS = ['replicas', 'record'] as const;
 const difference = component('Difference', {
   kind: z
     .enum([...WITHIN_REPLICA, ...BETWEEN_REPLICAS, 'owner', 'receipt', 'more'])
-    .describe('owner: a shard disagrees with the map; more: further differences were omitted'),
+    .describe(
+      [
+        'rotten, unreadable: the data of a replica is corrupt or cannot be read',
+        'records, index, state: the records, indexes or metadata of a replica contradict each other',
+        'remains: a replica holds data that its shard does not own and that is not awaiting cleanup',
+        'replicas, record: replicas differ, overall or in one record',
+        'owner: a shard disagrees with the map',
+        'receipt: a receipt of the plan fails its check',
+        'more: further differences were omitted',
+      ].join('; '),
+    ),
   nodes: strings,
   slots: z.string().nullable(),
   key: z.string().nullable(),
@@ -101,7 +114,7 @@ const verification = component('Verification', {
 });
 
 const verifications = component('Verifications', {
-  runs: z.array(summary),
+  runs: z.array(summary).describe('Without scheduled verifications. Each node keeps its last 20 until it restarts'),
   silent: strings.describe('Nodes that did not respond'),
 });
 
