@@ -18,7 +18,7 @@ import type {
   StateEngine,
   ViewableRows,
 } from '../../ports.js';
-import { snapshotWith } from '../../sorted-rows.js';
+import { isLastPage, snapshotWith } from '../../sorted-rows.js';
 import { asError, ReplicaCorruptError } from '../context/corruption.js';
 import { RangeCache } from './range-cache.js';
 import { RangePreloads } from './range-preloads.js';
@@ -218,16 +218,20 @@ export class AppliedState implements ViewableRows {
   }
 
   snapshotRange(range: EngineRange, fillsCache: boolean): EngineSnapshot {
+    const ahead = fillsCache ? this.#ranges.readAheadOf(range) : null;
+    const whole = ahead === null ? range : { gte: range.gte, lt: ahead.lt };
     // The engine's snapshot may or may not have the batch in flight, whose rows take precedence either way.
-    const snapshot = snapshotWith(this.#unwritten(range), this.engine.snapshot(range.reverse));
+    const snapshot = snapshotWith(this.#unwritten(whole), this.engine.snapshot(range.reverse));
     if (!fillsCache) return snapshot;
-    const fill = this.#ranges.beginFill(range);
+    const fill = this.#ranges.beginFill(whole);
     const gapEnd = range.reverse ? null : this.#ranges.endOfGap(range.gte);
     return {
       async range(part) {
         const isInGap = gapEnd !== null && gapEnd.compare(part.gte) > 0 && gapEnd.compare(part.lt) < 0;
         const rows = await snapshot.range(isInGap ? { ...part, gte: gapEnd } : part);
         fill.add(part, rows);
+        if (ahead !== null && compareBytes(part.lt, ahead.gte) === 0 && isLastPage(rows, part))
+          fill.add(ahead, await snapshot.range(ahead));
         return rows;
       },
       close() {

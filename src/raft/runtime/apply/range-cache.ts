@@ -20,6 +20,7 @@ const BLOCK_OVERHEAD_BYTES = 512;
  */
 const MAX_POOL_BYTES = 256 * 1024 * 1024;
 const MAX_WRITES_PER_READ = 8;
+const READ_AHEAD_BYTES = 4 * BLOCK_BYTES;
 /**
  * A full cache stores the result of only one read in this many. Otherwise a scan of all keys would evict every useful
  * block, and spend time on copying rows that are never read again.
@@ -58,8 +59,12 @@ export class BlockPool {
     this.#maxBytes = Math.min(maxBytes, MAX_POOL_BYTES);
   }
 
+  get hasRoom(): boolean {
+    return this.#bytes < 0.9 * this.#maxBytes;
+  }
+
   admits(): boolean {
-    return this.#maxBytes > 0 && (this.#bytes < 0.9 * this.#maxBytes || ++this.#offered % ADMIT_EVERY === 0);
+    return this.#maxBytes > 0 && (this.hasRoom || ++this.#offered % ADMIT_EVERY === 0);
   }
 
   add(block: Block): void {
@@ -130,6 +135,19 @@ export class RangeCache {
     const name = nameOf(key);
     const block = this.#blocks[this.#firstWhere(({ to }) => to > name)];
     return block?.data.length === 0 && block.from <= name ? Buffer.from(block.to, 'latin1') : null;
+  }
+
+  /**
+   * Returns the rows after `range` that are worth reading with it, if any. A range that is partly cached shows that its
+   * neighbourhood is scanned with varying bounds. Such scans would leave many small gaps, each of which costs an iterator.
+   */
+  readAheadOf({ gte, lt, headBytes, reverse }: EngineRange): EngineRange | null {
+    if (reverse || !this.#pool.hasRoom) return null;
+    const [from, to] = [nameOf(gte), nameOf(lt)];
+    const next = this.#firstWhere((block) => block.to > to);
+    const end = this.#blocks[next]?.from;
+    if (end === undefined || end <= to || next === 0 || this.#blocks[next - 1]!.to <= from) return null;
+    return { gte: lt, lt: Buffer.from(end, 'latin1'), maxBytes: READ_AHEAD_BYTES, headBytes };
   }
 
   /**

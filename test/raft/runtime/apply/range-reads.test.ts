@@ -99,6 +99,16 @@ describe('a range of the applied state', () => {
     expect((await read(whole)).map(({ value }) => value.length)).toEqual([50_000, 1, 50_000]);
   });
 
+  it('reads ahead to the next cached range, but only if a part of it was cached', async () => {
+    const { state, read } = await setUpRows(Array(100).fill(Buffer.from('v')));
+    const range = (from: number, to: number) => ({ gte: key(from), lt: key(to) });
+    await read(range(80, 90));
+    await read(range(0, 10));
+    expect(state.cachedRange(range(10, 11))).toBeNull();
+    expect(await read(range(5, 15))).toHaveLength(10);
+    expect(state.cachedRange(range(0, 90))).toHaveLength(90);
+  });
+
   it('does not make the engine step over the same deletions again, but finds a row that returns', async () => {
     const { state, read } = await setUpRows(Array(100).fill(Buffer.from('v')));
     const first = { gte: key(0), lt: key(100), limit: 20 };
