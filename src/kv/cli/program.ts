@@ -152,7 +152,7 @@ function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOpt
     if (flags.some((flag) => definitionOf(command, flag) === undefined)) throw usageError(args, 'invalid usage');
   }
   const joined = joinRepeated(args, REPEATED);
-  const bare = yargs(markLiterals(joined))
+  const bare: Argv = yargs(markLiterals(joined))
     .scriptName('quorate')
     .usage('Usage: $0 <command> [options]\n\nQuorate is a sharded, strongly consistent key-value store.')
     // Keep arguments verbatim: 0042 is not a number and a.b is not an object path.
@@ -167,6 +167,8 @@ function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOpt
     .middleware(expandPaths)
     .middleware((parsed) => checkBooleanFlags(args, parsed))
     .middleware((parsed) => checkRepeatedFlags(joined, parsed, OVERRIDABLE))
+    // Middleware runs only if no help is shown. yargs still renders the command's help then, and wrapping it is slow.
+    .middleware(() => void bare.wrap(null))
     .locale('en')
     .exitProcess(false)
     .wrap(process.stdout.isTTY === true ? Math.min(120, process.stdout.columns) : 100);

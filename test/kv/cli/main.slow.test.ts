@@ -43,6 +43,12 @@ test('prints help, version and completions to stdout', async () => {
   expect([offered.exit, offered.out]).toEqual([0, expect.stringContaining('--ttl')]);
 });
 
+test.each(['--help', 'get --help', 'backup create -h'])('wraps the help of %s', async (line) => {
+  const { exit, out } = await runCli(line.split(' '));
+  expect([exit, out]).toEqual([0, expect.stringContaining('--endpoints')]);
+  expect(out.split('\n').filter(({ length }) => length > 100)).toEqual([]);
+});
+
 test('get does not load the implementation of fetch', async () => {
   const node = await fakeNode(() => json(404, { code: 'key_not_found', detail: 'no such key' }));
   const report = `process.on('exit', () => console.error(process.moduleLoadList.join()))`;
