@@ -624,7 +624,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     name: 'list-misses-buffered-writes',
     property: 'a list includes the writes that have not reached the engine',
     file: 'src/raft/runtime/apply/applied-state.ts',
-    find: 'snapshotWith(this.#unwritten(range),',
+    find: 'snapshotWith(this.#unwritten(whole),',
     replace: 'snapshotWith([],',
     seed: 1,
   },
