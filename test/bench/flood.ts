@@ -8,7 +8,7 @@ import { Flood } from './support/flood.js';
 import { figure, MACHINE, print, seconds, stopwatch } from './support/output.js';
 
 const NORMAL = { clients: 32, valueBytes: 100, keys: 2_000, prefix: 'normal/' };
-const NORMAL_MS = 3_000;
+const NORMAL_MS = 4_000;
 const STEP_MS = 500;
 
 const flags = readFlags(
@@ -18,6 +18,7 @@ const flags = readFlags(
     kib: { ...whole('size of a value in KiB'), default: '100' },
     keys: { ...whole('number of keys'), default: '2000' },
     seconds: { ...whole('duration of the flood'), default: '20' },
+    rate: { ...whole('requests per second of the normal load; 0 for as many as possible', 0), default: '1000' },
     checkout: { type: 'string', default: CHECKOUT, describe: 'the built checkout to measure' },
   },
 );
@@ -27,32 +28,35 @@ async function termsOf(client: QuorateClient): Promise<string> {
   return [controller, ...shards].map(({ term }) => term).join(' ');
 }
 
-/** Returns the rate of ordinary requests in each step of time. */
-async function normalRates(endpoints: readonly string[]): Promise<number[]> {
-  const [startMs, load] = [performance.now(), new Flood({ ...NORMAL, endpoints })];
+/** Returns the rate of successful requests in each step of time, from now on. */
+async function ratesOf(load: Flood): Promise<string[]> {
+  const startMs = performance.now();
   await sleep(NORMAL_MS);
-  await load.stop();
   const steps = load.successesMs.map((timeMs) => Math.floor((timeMs - startMs) / STEP_MS));
-  return Array.from({ length: NORMAL_MS / STEP_MS }, (_, i) => (1_000 * steps.filter((s) => s === i).length) / STEP_MS);
+  const rateIn = (step: number): number => (1_000 * steps.filter((each) => each === step).length) / STEP_MS;
+  return Array.from({ length: NORMAL_MS / STEP_MS }, (_, step) => figure(rateIn(step)));
 }
 
 console.log(MACHINE);
 await withCluster(
   { shards: 3, config: { memory: '512MiB' }, ...buildIn(flags.checkout) },
   async ({ endpoints }, client) => {
-    await normalRates(endpoints);
-    print('normal requests/s before', ...(await normalRates(endpoints)).map(figure));
+    const normal = new Flood({ ...NORMAL, endpoints, ...(flags.rate > 0 && { rate: flags.rate }) });
+    await sleep(NORMAL_MS);
+    print('normal requests/s before', ...(await ratesOf(normal)));
     const terms = await termsOf(client);
     const { clients, keys } = flags;
     const flood = new Flood({ endpoints, clients, keys, valueBytes: 1_024 * flags.kib, prefix: 'flood/' });
     await sleep(1_000 * flags.seconds);
+    // The recovery counts from the flood's last request, so it includes the work on those that still wait.
     const elapsedMs = stopwatch();
-    await flood.stop();
-    print('last response after', seconds(elapsedMs()));
-    print('normal requests/s afterwards', ...(await normalRates(endpoints)).map(figure));
+    const [rates, lastResponseMs] = await Promise.all([ratesOf(normal), flood.stop().then(elapsedMs)]);
+    await normal.stop();
+    print('normal requests/s afterwards', ...rates);
+    print('last response after', seconds(lastResponseMs));
     print('responses', ...[...flood.counts].sort().map(([kind, count]) => `${kind}: ${figure(count)}`));
     const newTerms = await termsOf(client);
     print('terms before and after', terms, newTerms);
-    if (newTerms !== terms || flood.counts.has('PUT 504')) process.exitCode = 1;
+    if (newTerms !== terms || [flood, normal].some(({ counts }) => counts.has('PUT 504'))) process.exitCode = 1;
   },
 );

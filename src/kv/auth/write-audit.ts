@@ -202,7 +202,12 @@ export class WriteAudit {
     const ops = outcome.kind === 'failed' ? [...success, ...failure] : outcome.succeeded ? success : failure;
     for (const [i, op] of ops.entries()) {
       if (!isClientWrite(op)) continue;
-      this.recordOutcome(context, operationOf(op), asBuffer(op.key), outcome.kind === 'failed' ? outcome : outcome.results[i]!);
+      this.recordOutcome(
+        context,
+        operationOf(op),
+        asBuffer(op.key),
+        outcome.kind === 'failed' ? outcome : outcome.results[i]!,
+      );
     }
   }
 }

@@ -9,6 +9,8 @@ export interface FloodOptions {
   readonly valueBytes: number;
   readonly keys: number;
   readonly prefix: string;
+  /** Limits the requests per second of all clients together. A client that is late does not catch up. */
+  readonly rate?: number;
 }
 
 export class Flood {
@@ -20,10 +22,11 @@ export class Flood {
   readonly #clients: Promise<void>[];
   #isStopped = false;
 
-  constructor({ endpoints, clients, valueBytes, keys, prefix }: FloodOptions) {
+  constructor({ endpoints, clients, valueBytes, keys, prefix, rate }: FloodOptions) {
     const value = randomBytes(valueBytes);
     this.#clients = Array.from({ length: clients }, async (_, i) => {
       while (!this.#isStopped) {
+        const pace = rate === undefined ? null : sleep((1_000 * clients) / rate);
         const url = `${endpoints[i % endpoints.length]}/v1/kv/${prefix}${randomInt(keys)}`;
         const method = randomInt(2) === 0 ? 'GET' : 'PUT';
         const status = await this.#send(method, url, method === 'PUT' ? value : undefined);
@@ -31,6 +34,7 @@ export class Flood {
         if ((status >= 200 && status < 300) || status === 404) this.successesMs.push(performance.now());
         // A refused connection fails at once, and would keep this process busy.
         if (status === 0) await sleep(10);
+        await pace;
       }
     });
   }

@@ -125,7 +125,8 @@ export type ClientWrite = PutCommand | DeleteCommand | IncrCommand | TouchComman
 export type OpName = 'get' | ClientWrite['kind'];
 
 /** A write to one key. Each kind is defined by a module in `store/commands/`. */
-export type WriteCommand = ClientWrite | SpliceCommand | AttachCommand | AcquireCommand | WithdrawCommand | ReleaseKeyCommand;
+export type WriteCommand =
+  ClientWrite | SpliceCommand | AttachCommand | AcquireCommand | WithdrawCommand | ReleaseKeyCommand;
 
 /** The results that only the commands of leases and locks have. */
 export type LeaseResult =

@@ -8,6 +8,7 @@
  */
 import type { ApiError } from '../../api/index.js';
 import { OVERLOADS, type Reservation, type Size, UNCOUNTED_BYTES } from '../../api/limits/allowance.js';
+import { LastingOverload } from './lasting-overload.js';
 import type { ClientTurnBudget } from './turn-scheduler.js';
 
 /** A transfer is stalled if it makes no progress for this long. It is ended only if its client needs the memory. */
@@ -17,6 +18,10 @@ const SWEEP_MS = 50;
 const WINDOW_MS = 400;
 const QUEUE_WINDOWS = 4;
 const MAX_WAIT_MS = 3_000;
+/** While a client's overload is lasting, a request that has waited for longer is no longer served. */
+const OVERLOAD_WAIT_MS = 200;
+/** A queue counts as stalled if it has served nobody for this long. */
+const QUEUE_STALLED_MS = 1_000;
 /** Estimates the time to copy, encode and collect memory, which is spread over callbacks and cannot be measured. */
 export const BYTES_PER_MS = 524_288;
 /** The most time charged for one reservation, which may be far larger than the memory that is really used. */
@@ -35,11 +40,17 @@ interface PoolOptions {
    * long, however fast the cluster is. While they take less, the limit is above what the category holds, and grows.
    */
   readonly paceMs?: number;
+  /**
+   * Delays the rejections of a lasting overload by up to this long. A client that retries at once would otherwise spend
+   * the node's time on rejections. Use it only where waiters hold no memory.
+   */
+  readonly backOffMs?: number;
 }
 
 interface Waiter {
   readonly reservation: PoolReservation;
   readonly bytes: () => number;
+  readonly sinceMs: number;
   readonly deadlineMs: number;
   readonly resume: (granted: boolean) => void;
 }
@@ -52,6 +63,8 @@ class Category {
   capacity = Number.POSITIVE_INFINITY;
   windowStartMs = 0;
   grantsInWindow = 0;
+  /** When the queue last served a waiter. */
+  servedMs = Number.NEGATIVE_INFINITY;
   reservations = 0;
   /** An exponentially decaying sum, as of `#releasedAtMs`. */
   #releasedBytes = 0;
@@ -70,6 +83,7 @@ class Category {
 export class Share {
   readonly pool: BytePool;
   readonly turns: ClientTurnBudget;
+  readonly overload: LastingOverload;
   readonly categories = new Map<string, Category>();
   /** By category; see `Reservation`. */
   readonly recentBytes = new Map<string, number>();
@@ -81,9 +95,15 @@ export class Share {
   /** Set by the client's roles. */
   limitBytes = Number.POSITIVE_INFINITY;
 
-  constructor(pool: BytePool, turns: ClientTurnBudget) {
+  constructor(pool: BytePool, turns: ClientTurnBudget, overload = new LastingOverload()) {
+    this.overload = overload;
     this.pool = pool;
     this.turns = turns;
+  }
+
+  /** Returns how many reservations a category may have. */
+  maxReservations(_category: string): number {
+    return Number.POSITIVE_INFINITY;
   }
 }
 
@@ -186,6 +206,7 @@ export class BytePool {
   readonly #minQueueBytes: number;
   readonly #rejection: ApiError;
   readonly #paceMs: number | undefined;
+  readonly #backOffMs: number;
   #bytes = 0;
   /** The shares that hold memory. */
   readonly #holding = new Set<Share>();
@@ -201,8 +222,9 @@ export class BytePool {
 
   constructor(
     limitBytes: number,
-    { minQueueBytes = limitBytes, rejection = OVERLOADS.memory, paceMs }: PoolOptions = {},
+    { minQueueBytes = limitBytes, rejection = OVERLOADS.memory, paceMs, backOffMs = 0 }: PoolOptions = {},
   ) {
+    this.#backOffMs = backOffMs;
     this.#paceMs = paceMs;
     this.#rejection = rejection;
     this.#minQueueBytes = minQueueBytes;
@@ -240,20 +262,25 @@ export class BytePool {
     if (this.trySet(reservation, bytes())) return resume(true);
     // Waiters that kept their memory could deadlock, each waiting for the others to release theirs.
     this.set(reservation, 0);
+    const { share } = reservation.claim;
     const category = categoryOf(reservation);
     const nowMs = performance.now();
+    const isOverloaded = share.overload.isActive(nowMs);
     const waitsForever = maxWaitMs === Number.POSITIVE_INFINITY;
     if (category.waiters.length === 0) {
       Object.assign(category, { capacity: Number.POSITIVE_INFINITY, windowStartMs: nowMs, grantsInWindow: 0 });
-    } else if (!waitsForever && category.waiters.length >= category.capacity) {
-      this.counts.refused++;
+    } else if (!waitsForever && category.waiters.length >= category.capacity && !isOverloaded) {
+      this.#countRefused(share, category, 1, nowMs);
       return resume(false);
     }
+    // Without jitter, the retries would arrive in waves, between which no waiter is recent enough to be served.
+    const limitMs = isOverloaded ? OVERLOAD_WAIT_MS + (this.#backOffMs * (1 + Math.random())) / 2 : MAX_WAIT_MS;
     reservation.isWaiting = true;
     category.waiters.push({
       reservation,
       bytes,
-      deadlineMs: nowMs + (waitsForever ? maxWaitMs : Math.min(maxWaitMs, MAX_WAIT_MS)),
+      sinceMs: nowMs,
+      deadlineMs: nowMs + (waitsForever ? maxWaitMs : Math.min(maxWaitMs, limitMs)),
       resume,
     });
     this.#serveSoon();
@@ -285,6 +312,7 @@ export class BytePool {
     }
     reservation.rejection = share.bytes + extraBytes > share.limitBytes ? OVERLOADS.role : this.#rejection;
     share.shortages++;
+    if (!this.#short.has(share)) share.overload.beginShortage(performance.now());
     this.#short.add(share);
     this.#sweepSoon();
     return false;
@@ -298,6 +326,8 @@ export class BytePool {
     // under that rule. The category may be at most twice the room that then remains.
     const roomBytes = (3 * (freeBytes - this.#owedBytes) - share.bytes) / 4;
     const category = share.categories.get(reservation.category);
+    if (reservation.bytes === 0 && (category?.reservations ?? 0) >= share.maxReservations(reservation.category))
+      return false;
     const maxBytes = Math.min(2 * (roomBytes - extraBytes), this.#pacedBytes(category));
     return (category?.bytes ?? 0) + extraBytes <= maxBytes && share.bytes + extraBytes <= share.limitBytes;
   }
@@ -332,9 +362,14 @@ export class BytePool {
     this.#owedBytes = 0;
     this.#smallestOwedBytes = Number.POSITIVE_INFINITY;
     const granted: Waiter[] = [];
+    const nowMs = performance.now();
     for (const share of [...this.#short].sort((a, b) => a.bytes - b.bytes)) {
+      const oldestMs = share.overload.isActive(nowMs) ? nowMs - OVERLOAD_WAIT_MS : Number.NEGATIVE_INFINITY;
+      const mayServe = ({ sinceMs, deadlineMs }: Waiter): boolean =>
+        sinceMs >= oldestMs || deadlineMs === Number.POSITIVE_INFINITY;
       for (const category of share.categories.values()) {
-        for (let [first] = category.waiters; first !== undefined; [first] = category.waiters) {
+        for (let at = category.waiters.findIndex(mayServe); at >= 0; at = category.waiters.findIndex(mayServe)) {
+          const first = category.waiters[at]!;
           const bytes = this.#counted(first.bytes());
           if (!this.#fits(first.reservation, bytes)) {
             if (!this.#isEntitled(first.reservation, bytes)) break;
@@ -345,7 +380,8 @@ export class BytePool {
           this.set(first.reservation, first.bytes());
           first.reservation.isWaiting = false;
           category.grantsInWindow++;
-          granted.push(category.waiters.shift()!);
+          category.servedMs = nowMs;
+          granted.push(...category.waiters.splice(at, 1));
         }
       }
     }
@@ -366,7 +402,9 @@ export class BytePool {
     this.#evictForOthers();
     for (const share of this.#short) {
       for (const [name, category] of share.categories) this.#trimQueue(share, name, category, nowMs);
-      if (![...share.categories.values()].some(({ waiters }) => waiters.length > 0)) this.#short.delete(share);
+      if ([...share.categories.values()].some(({ waiters }) => waiters.length > 0)) continue;
+      this.#short.delete(share);
+      share.overload.endShortage();
     }
     if (this.#short.size > 0 || this.#bytes > this.limitBytes) this.#sweepSoon();
   }
@@ -412,9 +450,15 @@ export class BytePool {
       category.windowStartMs = nowMs;
       category.grantsInWindow = 0;
     }
+    const capacity = share.overload.isActive(nowMs) ? Number.POSITIVE_INFINITY : category.capacity;
     const isLate = ({ deadlineMs }: Waiter, position: number): boolean =>
-      deadlineMs <= nowMs || (position >= category.capacity && deadlineMs !== Number.POSITIVE_INFINITY);
-    this.counts.refused += this.#dismiss(share, name, isLate);
+      deadlineMs <= nowMs || (position >= capacity && deadlineMs !== Number.POSITIVE_INFINITY);
+    this.#countRefused(share, category, this.#dismiss(share, name, isLate), nowMs);
+  }
+
+  #countRefused({ overload }: Share, { servedMs }: Category, count: number, nowMs: number): void {
+    this.counts.refused += count;
+    if (count > 0) overload.recordRejection(nowMs, nowMs - servedMs >= QUEUE_STALLED_MS);
   }
 
   /** Returns the number of waiters that it has removed. */

@@ -14,10 +14,15 @@ const SWEEP_MS = 10_000;
 const MAX_WORK = 32 * MIB;
 /** On a busy or slow cluster, even that is seconds of work. So it is also limited to what takes about this long. */
 const WORK_MS = 250;
+/** See `Client.maxReservations`. */
+const MAX_READ_AHEAD = 8;
+const BACK_OFF_MS = 2_500;
 
 export class Client extends Share {
   readonly name: string;
   readonly work: Share;
+  /** The categories in which the client has ever reserved work. */
+  readonly workCategories = new Set<string>();
   /** The open connections whose latest request was this client's. */
   connections = 0;
   #limits = NO_LIMITS;
@@ -29,8 +34,18 @@ export class Client extends Share {
 
   constructor(name: string, pool: BytePool, work: BytePool, turns: ClientTurnBudget) {
     super(pool, turns);
-    this.work = new Share(work, turns);
+    this.work = new Share(work, turns, this.overload);
     this.name = name;
+  }
+
+  /**
+   * In a lasting overload, only a few more uploads get memory than their shard is executing. The others would be read
+   * only to be rejected when they wait for work.
+   */
+  override maxReservations(category: string): number {
+    if (!this.workCategories.has(category) || !this.overload.isActive(performance.now()))
+      return Number.POSITIVE_INFINITY;
+    return (this.work.categories.get(category)?.reservations ?? 0) + MAX_READ_AHEAD;
   }
 
   get limits(): Limits {
@@ -85,6 +100,7 @@ export class RequestClaim extends Claim implements Allowance {
   }
 
   work(category: string): Reservation {
+    this.share.workCategories.add(category);
     this.#work ??= new Claim(this.share.work);
     return this.#work.reservation(category);
   }
@@ -113,7 +129,7 @@ export class Clients {
   constructor(limitBytes: number) {
     this.#work = new BytePool(MAX_WORK, { minQueueBytes: 3 * MAX_WORK, rejection: OVERLOADS.work, paceMs: WORK_MS });
     this.pools = {
-      data: new BytePool(limitBytes, { minQueueBytes: Math.min(limitBytes, 48 * MIB) }),
+      data: new BytePool(limitBytes, { minQueueBytes: Math.min(limitBytes, 48 * MIB), backOffMs: BACK_OFF_MS }),
       admin: new BytePool(Math.max(MIB, limitBytes / 4)),
       anonymous: new BytePool(Math.max(MIB, limitBytes / 12)),
     };
