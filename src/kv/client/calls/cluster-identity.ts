@@ -6,6 +6,7 @@ import { ignore, sleep } from '../abort.js';
 import type { ClientClock } from '../system-ports.js';
 import type { HttpSend } from '../transport/http-send.js';
 import type { LeaderDirectory } from './leader-directory.js';
+import { probe } from './probe.js';
 
 const PROBE_TIMEOUT_MS = 2_000;
 /** Once half of the endpoints have responded, a new client waits at most this long for the others. */
@@ -212,13 +213,10 @@ export class ClusterIdentity {
     return id;
   }
 
-  /** Resolves to the cluster id that the address reports, or undefined if there is none. Sends no bearer token. */
+  /** Resolves to the cluster id that the address reports, or undefined if there is none. */
   async #probe(base: string, timeoutMs: number, signal?: AbortSignal): Promise<string | undefined> {
     const { send, directory } = this.#options;
-    // With this header, a node of another cluster closes the connection. Behind a load balancer, the next probe can
-    // then reach a different node.
-    const headers: Record<string, string> = this.#id === null ? {} : { 'X-Quorate-Cluster': this.#id };
-    const response = await send({ method: 'GET', url: `${base}/livez`, headers, timeoutMs, signal }).catch(() => null);
+    const response = await probe(send, this.#id, { url: `${base}/livez`, timeoutMs, signal });
     const id = response?.headers['x-quorate-cluster'];
     // A proxy that does not forward this path must not stay a suspect for ever.
     if (response !== null && id === undefined && response.status < 500) directory.clearSuspicion(base);

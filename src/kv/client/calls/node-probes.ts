@@ -1,11 +1,12 @@
 /**
  * Probes the health endpoints of nodes, to decide whether a call should be retried on another node. That is done only
- * if a call is slow or a node has reported a shard as lost. A probe carries no access token.
+ * if a call is slow or a node has reported a shard as lost.
  */
 import type { ClientClock } from '../system-ports.js';
 import type { HttpResponse, HttpSend } from '../transport/http-send.js';
 import type { ClusterIdentity } from './cluster-identity.js';
 import type { LeaderDirectory } from './leader-directory.js';
+import { probe } from './probe.js';
 
 const PROBE_TIMEOUT_MS = 300;
 /** How long the result of a round of probes is used. */
@@ -78,7 +79,6 @@ export class NodeProbes {
 
   #probe(base: string, path: string): Promise<HttpResponse | null> {
     const { send, identity } = this.#options;
-    const headers: Record<string, string> = identity.id === null ? {} : { 'X-Quorate-Cluster': identity.id };
-    return send({ method: 'GET', url: base + path, headers, timeoutMs: PROBE_TIMEOUT_MS }).catch(() => null);
+    return probe(send, identity.id, { url: base + path, timeoutMs: PROBE_TIMEOUT_MS });
   }
 }
