@@ -29,8 +29,6 @@ const ALLOWED_HEADERS = [
   'tracestate',
   'X-Quorate-Cluster',
   'X-Quorate-No-Forward',
-  // Ignored. Pages written for 0.3.0 may send it, and browsers block a request with a header that is not listed.
-  'X-Quorate-Omit',
   'X-Quorate-Session',
   'X-Request-Id',
 ].join(', ');

@@ -153,7 +153,7 @@ describe('CORS', () => {
       'x-quorate-epoch': '7',
     });
     expect(preflight.headers['access-control-allow-methods']).toContain('PUT');
-    expect(preflight.headers['access-control-allow-headers']).toMatch(/Idempotency-Key.*If-Match.*X-Quorate-Omit/);
+    expect(preflight.headers['access-control-allow-headers']).toMatch(/Idempotency-Key.*If-Match.*X-Quorate-Session/);
     for (const path of ['/v1/kv/a', '/v1/kv', '/v1/cluster', '/nowhere']) {
       const reply = await api.call('GET', path, { headers: { Origin: origin } });
       expect(reply.headers['access-control-allow-origin']).toBe(origin);
