@@ -8,7 +8,7 @@ const NOT_UNIT = [
   'test/{architecture,contract,e2e,integration}/**',
   'test/kv/{auth,cli/commands,cli/dev,config/tls,server/http,storage/engine}/**',
   'test/kv/{cli/main,cli/program,cli/common/poll,client/axios-send,client/imports,tools/backup/s3-target}.test.ts',
-  'test/kv/server/redis/connections.test.ts',
+  'test/kv/redis/connections.test.ts',
   'test/node-internals.test.ts',
   'test/raft/{log,runtime,transport}/**',
   'test/shardctrl/*/*-driver.test.ts',

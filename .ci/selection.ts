@@ -35,7 +35,7 @@ const SOCKETS = [
   'test/kv/config/tls/',
   'test/kv/server/admission/',
   'test/kv/server/http/',
-  'test/kv/server/redis/connections.',
+  'test/kv/redis/connections.',
   'test/integration/redis/sizes.',
   'test/node-internals.',
   'test/raft/transport/',

@@ -71,7 +71,7 @@ const { outputFiles, metafile } = await build({
     main: 'src/kv/cli/main.ts',
     embedded: 'src/kv/node/embedded/index.ts',
     'log-worker': 'src/raft/log/log-worker.ts',
-    'script-worker': 'src/kv/server/redis/scripts/script-worker.ts',
+    'script-worker': 'src/kv/redis/scripts/script-worker.ts',
   },
   // Dynamic imports become separate chunks, so that `quorate get` does not load the server.
   splitting: true,

@@ -12,16 +12,16 @@ const LAYERS = {
   src: 'raft shardctrl kv',
   'src/shardctrl': 'model planner state migration membership balance upgrade',
   'src/kv':
-    'api client console tools config storage cluster auth data reshard maintenance telemetry server node chaos cli',
+    'api client console tools config storage cluster auth data reshard maintenance telemetry server redis node chaos cli',
   'src/kv/tools': 'import backup mirror bench',
   'src/kv/storage': 'engine store',
-  'src/kv/cluster': 'rpc throttle map peers replica',
-  'src/kv/data': 'snapshot routing txn watch lease broadcast',
+  'src/kv/cluster': 'rpc throttle time map capacity peers replica tasks outages executor membership',
+  'src/kv/data': 'snapshot-reads routing list txn watch lease broadcast',
   'src/kv/reshard': 'cleanup load migration',
   'src/kv/maintenance': 'compaction verify recovery backup restore',
   'src/kv/telemetry': 'monitor metrics traces',
-  'src/kv/server': 'admin admission http redis',
-  'src/kv/server/redis': 'protocol keyspace commands steps scripts pubsub connections',
+  'src/kv/server': 'admin admission http',
+  'src/kv/redis': 'protocol keyspace commands steps scripts pubsub connections',
   'src/kv/server/admin': 'status members plans',
   'src/kv/console': 'styles lib ui cluster reshard overview keys locks access shell',
   'src/kv/storage/store': 'format state commands txn migration verify recovery backup',
@@ -37,7 +37,7 @@ const ADAPTERS = [
   /^src\/kv\/tools\/bench\/http-pool\.ts$/,
   /^src\/kv\/tools\/backup\/archive\/(cipher|key-file|directory-target|s3-target)\.ts$/,
   /^src\/kv\/(storage\/engine|console|config\/tls|server\/(admission|http)|node\/embedded|chaos|cli)\//,
-  /^src\/kv\/server\/redis\/(redis-api|scripts\/script-(thread|worker)|connections\/connection)\.ts$/,
+  /^src\/kv\/redis\/(redis-api|scripts\/script-(thread|worker)|connections\/connection)\.ts$/,
   /^src\/kv\/client\/(transport\/.*|system-ports)\.ts$/,
   /^src\/kv\/(auth\/token-files|config\/((config|secret)-file|home-path|resources\/process-limits)|telemetry\/telemetry)\.ts$/,
   /^src\/kv\/node\/(address-file|data-dir|disk-probe|disk-reserve|marker-files|identity|listeners|quarantine|start-node|system-ports)\.ts$/,
@@ -48,7 +48,7 @@ const NONDETERMINISTIC_CALL =
   /^(new Date\(\)|(Date\.now|performance\.now|Math\.random|set(Timeout|Interval|Immediate)|random(UUID|Bytes))\()/;
 /** Helpers without dependencies, which any module may import directly. */
 const STANDALONE =
-  /^src\/(crc|file-system|node-internals|shardctrl\/model\/(slots|slot-ranges|feature-level|drain-check)|raft\/(byte-reader|sorted-rows|transport\/address))\.ts$/;
+  /^src\/(crc|file-system|node-internals|seeded-random|shardctrl\/model\/(slots|slot-ranges|feature-level|drain-check)|raft\/(byte-reader|sorted-rows|transport\/address))\.ts$/;
 
 /** Returns what a file imports (repository paths or package names) and the text of its calls. */
 function scan(file: string): { file: string; text: string; imports: string[]; calls: string[] } {
@@ -129,7 +129,7 @@ it.each([
   { folder: 'tools', uses: ['api', 'client'] },
   { folder: 'server/admission', uses: ['api'] },
   { folder: 'server/http', uses: ['api', 'server/admission'] },
-  { folder: 'server/redis', uses: ['api', 'server/admission'] },
+  { folder: 'redis', uses: ['api', 'server/admission'] },
 ])('lets $folder import only $uses and standalone helpers', ({ folder, uses }) => {
   const isIn = (path: string, name: string): boolean => path.startsWith(`src/kv/${name}/`);
   const allowed = (path: string): boolean =>

@@ -1,7 +1,7 @@
 /** Tests the strict serializability checker on the standard anomalies, and against an exhaustive search. */
 import { expect, it } from 'vitest';
 import { type Access, checkSerializable, type Transaction } from '../../src/kv/chaos/checker/serializability.js';
-import { SimRandom } from '../../src/kv/chaos/support/random.js';
+import { SeededRandom } from '../../src/seeded-random.js';
 
 /** Parses `0-9 rx=a1 wy=b2 unknown`: call and return time, reads and writes with value and version, the outcome. */
 function parse(text: string, i: number): Transaction {
@@ -63,7 +63,7 @@ function hasSerialOrder(rest: readonly Transaction[], state: Record<string, numb
 }
 
 it('agrees with an exhaustive search on random histories', () => {
-  const random = new SimRandom(1);
+  const random = new SeededRandom(1);
   const access = (key: string, version: number) => ({ key, version, value: version === 0 ? null : `v${version}` });
   const someKeys = () => (['x', 'y'] as const).filter(() => random.chance(0.5));
   const verdicts = Array.from({ length: 1_000 }, () => {

@@ -3,9 +3,9 @@ import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { type LogStorage, openLogStorage } from '../../src/raft/index.js';
 import { NodeLogFiles } from '../../src/raft/log/node-log-files.js';
+import { SeededRandom } from '../../src/seeded-random.js';
 import { workerUrl } from '../raft/log/bundled-worker.js';
 import { systemClock } from '../raft/transport/system-clock.js';
 import { SimDisk } from '../support/disk.js';
@@ -43,7 +43,7 @@ describeLogStorage('in process, real files', () =>
 );
 
 describeLogStorage('simulated disk', async () => {
-  const random = new SimRandom(11);
+  const random = new SeededRandom(11);
   const disk = new SimDisk({ random });
   const clock = systemClock;
   return {

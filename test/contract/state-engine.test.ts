@@ -2,9 +2,9 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { openLevelEngines } from '../../src/kv/storage/engine/index.js';
 import type { Clock } from '../../src/raft/index.js';
+import { SeededRandom } from '../../src/seeded-random.js';
 import { corruptBlock } from '../kv/storage/engine/level-image.js';
 import { systemClock } from '../raft/transport/system-clock.js';
 import { SimEngines } from '../support/engine/sim-engine.js';
@@ -24,7 +24,7 @@ const simulated = (engines: SimEngines): StateEnginesHarness => ({
   engines,
   restart: async () => engines,
   corrupt: async (name) => {
-    engines.corruptBlock(name, new SimRandom('spoil'));
+    engines.corruptBlock(name, new SeededRandom('spoil'));
   },
   cleanup: async () => undefined,
 });

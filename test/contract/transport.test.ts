@@ -1,7 +1,7 @@
 /** Runs the transport contract against the simulated network and TCP. */
 
-import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import type { Transport } from '../../src/raft/index.js';
+import { SeededRandom } from '../../src/seeded-random.js';
 import { TcpWorld } from '../raft/transport/tcp-world.js';
 import { SimClock, SimScheduler } from '../support/clock.js';
 import { SimNetwork } from '../support/network.js';
@@ -10,7 +10,7 @@ import { type TransportIdentity, type TransportWorld, transportContract } from '
 
 class SimWorld implements TransportWorld {
   readonly #scheduler = new SimScheduler();
-  readonly #network = new SimNetwork(this.#scheduler, new SimRandom(7));
+  readonly #network = new SimNetwork(this.#scheduler, new SeededRandom(7));
   readonly #opened: Transport[] = [];
 
   async open(identity: TransportIdentity): Promise<Transport> {

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 import { bothWays } from '../../src/kv/chaos/network/links.js';
 import { ProxyLinks } from '../../src/kv/chaos/network/proxy-links.js';
-import { SimRandom } from '../../src/kv/chaos/support/random.js';
+import { SeededRandom } from '../../src/seeded-random.js';
 import { runCli } from '../kv/cli/run-cli.js';
 import { startPlainLoad } from './support/plain-load.js';
 import { freePorts } from './support/ports.js';
@@ -18,7 +18,7 @@ it.each([
 ])('fails no request when a link is cut %s, and reports the link', async (_, directions) => {
   const ports = await freePorts(9);
   const hosts = [0, 1, 2].map((i) => ({ proxyPort: ports[i]!, peerPort: ports[3 + i]! }));
-  const links = await ProxyLinks.open(hosts, new SimRandom(1));
+  const links = await ProxyLinks.open(hosts, new SeededRandom(1));
   onTestFinished(() => links.close());
   const at = (i: number) => `127.0.0.1:${ports[i]}`;
   for (const i of hosts.keys()) links.attach(`n${i + 1}`, i);

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { bothWays } from '../../src/kv/chaos/network/links.js';
 import { ProxyLinks } from '../../src/kv/chaos/network/proxy-links.js';
-import { SimRandom } from '../../src/kv/chaos/support/random.js';
+import { SeededRandom } from '../../src/seeded-random.js';
 import { runCli } from '../kv/cli/run-cli.js';
 import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
 import { freePorts } from './support/ports.js';
@@ -31,7 +31,7 @@ it('moves a watch off a partitioned node', async () => {
       const ports = await freePorts(9);
       const hosts = ids.map((_, i) => ({ httpPort: ports[i]!, peerPort: ports[3 + i]!, proxyPort: ports[6 + i]! }));
       await links?.close();
-      links = await ProxyLinks.open(hosts, new SimRandom(1));
+      links = await ProxyLinks.open(hosts, new SeededRandom(1));
       for (const [i, id] of ids.entries()) links.attach(id, i);
       const at = (port: number): string => `127.0.0.1:${port}`;
       return hosts.map((host) => ({

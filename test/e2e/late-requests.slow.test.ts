@@ -6,8 +6,8 @@ import { setTimeout } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { bothWays } from '../../src/kv/chaos/network/links.js';
 import { ProxyLinks } from '../../src/kv/chaos/network/proxy-links.js';
-import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
+import { SeededRandom } from '../../src/seeded-random.js';
 import { ENDED_LEASES } from '../workloads/ended-leases.js';
 import { GUARDED_RELEASES, LATE_WRITES, type LateCase, stateOf } from '../workloads/late-requests.js';
 import { PlainClient, type PlainRequest, partsOf, withTimeout } from '../workloads/plain-client.js';
@@ -41,7 +41,7 @@ describe('a late request undoes no later one', () => {
         const ports = await freePorts(9);
         const hosts = ids.map((_, i) => ({ peerPort: ports[3 + i]!, proxyPort: ports[6 + i]! }));
         await links?.close();
-        links = await ProxyLinks.open(hosts, new SimRandom(1));
+        links = await ProxyLinks.open(hosts, new SeededRandom(1));
         for (const [i, id] of ids.entries()) links.attach(id, i);
         const at = (i: number): string => `127.0.0.1:${ports[i]}`;
         return ids.map((_, i) => ({ http: at(i), peer: at(3 + i), advertisedPeer: at(6 + i) }));

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 import { bothWays } from '../../src/kv/chaos/network/links.js';
 import { ProxyLinks } from '../../src/kv/chaos/network/proxy-links.js';
-import { SimRandom } from '../../src/kv/chaos/support/random.js';
+import { SeededRandom } from '../../src/seeded-random.js';
 import { balancerForTest } from './support/balancer.js';
 import { type ReportedPoint, startFollower } from './support/follower.js';
 import { keysNamed } from './support/keys.js';
@@ -29,7 +29,7 @@ interface Write {
   readonly acknowledgedMs: number;
 }
 
-async function startCluster(random: SimRandom) {
+async function startCluster(random: SeededRandom) {
   const ports = await freePorts(9);
   const hosts = NODES.map((_, i) => ({ peerPort: ports[i]!, proxyPort: ports[3 + i]! }));
   const links = await ProxyLinks.open(hosts, random);
@@ -41,7 +41,7 @@ async function startCluster(random: SimRandom) {
 }
 
 /** Alternates between a transfer and a new key. Nothing is retried. */
-async function write(url: string, bank: string, random: SimRandom, endMs: number): Promise<Write[]> {
+async function write(url: string, bank: string, random: SeededRandom, endMs: number): Promise<Write[]> {
   const send = (method: string, path: string, body: string): Promise<boolean> =>
     fetch(url + path, { method, body, signal: AbortSignal.timeout(10_000) })
       .then((response) => response.text().then(() => response.ok))
@@ -88,7 +88,7 @@ it('restores random points that were taken during faults', { timeout: (5 + 2 * M
   skip,
 }) => {
   skip(!hasSeaweed(), 'needs weed (SeaweedFS)');
-  const random = new SimRandom(Date.now());
+  const random = new SeededRandom(Date.now());
   const [s3, { cluster, links }] = await Promise.all([startSeaweed('backups'), startCluster(random)]);
   const { http } = await balancerForTest(cluster, 0);
   const follow = () =>

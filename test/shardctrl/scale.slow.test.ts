@@ -4,8 +4,8 @@
  */
 
 import { expect, it } from 'vitest';
-import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import type { EngineRange } from '../../src/raft/index.js';
+import { SeededRandom } from '../../src/seeded-random.js';
 import {
   assessBalance,
   ControllerStateMachine,
@@ -60,7 +60,7 @@ it('plans by count for shards with hundreds of ranges', () => {
 });
 
 it('plans by size for 100 shards with skewed slot sizes', () => {
-  const random = new SimRandom(1);
+  const random = new SeededRandom(1);
   const sizes = Array.from({ length: SLOT_COUNT }, () => Math.floor(1 / (1 - random.next())));
   const thirds = Array.from({ length: 3 }, (_, i): SlotRanges => {
     return [[Math.floor((i * SLOT_COUNT) / 3), Math.floor(((i + 1) * SLOT_COUNT) / 3) - 1]];
@@ -80,7 +80,7 @@ it('plans by size for 100 shards with skewed slot sizes', () => {
 });
 
 it('assesses the balance of 1,024 shards', () => {
-  const random = new SimRandom(1);
+  const random = new SeededRandom(1);
   const some = (): Float64Array => new Float64Array(SLOT_COUNT).map(() => -Math.log(1 - random.next()));
   const usage = { load: some().map((rate) => 10 * rate), bytes: some().map((size) => 1e7 * size) };
   const assess = (shards: number): void => {

@@ -1,5 +1,5 @@
 /** A `ClusterClock` for unit tests of the components that use one. */
-import { ClusterClock } from '../../src/kv/cluster/map/cluster-clock.js';
+import { ClusterClock } from '../../src/kv/cluster/time/cluster-clock.js';
 import type { Clock } from '../../src/raft/index.js';
 
 export const newClusterClock = (clock: Clock, nodeCount: number): ClusterClock =>

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../src/kv/chaos/support/random.js';
+import { SeededRandom } from '../../src/seeded-random.js';
 import { SimDisk } from './disk.js';
 import { ProcessGone } from './process-gone.js';
 
@@ -8,7 +8,7 @@ describe('SimDisk.interrupt', () => {
 
   /** Writes two bytes to a file, syncs it and creates a second file. Returns the files left after the interruption. */
   function filesAfter(after: number, fromNextFile: boolean): string[] {
-    const disk = new SimDisk({ random: new SimRandom(1) });
+    const disk = new SimDisk({ random: new SeededRandom(1) });
     const view = disk.view();
     const log = view.create('log');
     disk.interrupt({ after, fromNextFile, die: () => disk.kill() });
@@ -44,7 +44,7 @@ describe('SimDisk after a failed sync', () => {
   const block = (text: string): Buffer => Buffer.alloc(BLOCK_BYTES, text);
 
   it('serves unwritten blocks until a power cut, and persists only rewritten ones', () => {
-    const disk = new SimDisk({ random: new SimRandom(1) });
+    const disk = new SimDisk({ random: new SeededRandom(1) });
     const log = disk.view().create('log');
     disk.syncDirectory();
     log.write([block('a'), block('b'), block('c')], 0);

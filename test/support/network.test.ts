@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { Channel, type PeerAddress } from '../../src/raft/index.js';
+import { SeededRandom } from '../../src/seeded-random.js';
 import { SimClock, SimScheduler } from './clock.js';
 import { type NetworkFaults, SimNetwork } from './network.js';
 import { SimTransport } from './transport/sim-transport.js';
@@ -15,7 +15,7 @@ class Trio {
   readonly names = ['n1', 'n2', 'n3'];
 
   constructor(seed: number) {
-    this.network = new SimNetwork(this.scheduler, new SimRandom(seed));
+    this.network = new SimNetwork(this.scheduler, new SeededRandom(seed));
     for (const name of this.names) this.open(name);
   }
 

@@ -6,8 +6,8 @@
  * tolerate it: single frames can be lost and, on `unordered` channels, duplicated or reordered.
  */
 
-import type { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { Channel, type NodeId, type Random } from '../../src/raft/index.js';
+import type { SeededRandom } from '../../src/seeded-random.js';
 import type { SimClock, SimScheduler } from './clock.js';
 
 /** A process's transport, as seen by the network and its connections. */
@@ -60,7 +60,7 @@ export interface NetworkFaults {
   /** Probability that an RPC frame is passed through `tear`. */
   readonly torn: number;
   /** Returns an altered frame, or null to leave it intact. */
-  readonly tear: (frame: Uint8Array, random: SimRandom) => Uint8Array | null;
+  readonly tear: (frame: Uint8Array, random: SeededRandom) => Uint8Array | null;
 }
 
 export const NO_NETWORK_FAULTS: NetworkFaults = {
@@ -111,7 +111,7 @@ const RECENT = 4;
 export interface Direction {
   readonly from: NodeId;
   readonly to: NodeId;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   /** Position of this link in the latency range, from 0 to 1. */
   readonly share: number;
   blocked: boolean;
@@ -121,7 +121,7 @@ export interface Direction {
 
 export class SimNetwork {
   readonly scheduler: SimScheduler;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   /** By sender and receiver. */
   readonly #directions = new Map<NodeId, Map<NodeId, Direction>>();
   readonly #endpoints = new Map<string, Endpoint>();
@@ -140,7 +140,7 @@ export class SimNetwork {
   /** Sees every frame that a connection accepts. */
   onSend: ((from: NodeId, to: NodeId, channel: Channel, frame: Uint8Array) => void) | null = null;
 
-  constructor(scheduler: SimScheduler, random: SimRandom) {
+  constructor(scheduler: SimScheduler, random: SeededRandom) {
     this.scheduler = scheduler;
     this.#random = random.fork('network');
   }

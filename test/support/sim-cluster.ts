@@ -4,7 +4,6 @@
  */
 
 import type { AuthSettings } from '../../src/kv/auth/authenticator.js';
-import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { DrainedWhileDownError } from '../../src/kv/cluster/peers/decommission.js';
 import type {
   ApiError,
@@ -18,6 +17,7 @@ import type {
 import type { KvStateMachine } from '../../src/kv/storage/store/index.js';
 import { EventLog } from '../../src/kv/telemetry/monitor/event-log.js';
 import type { RaftSettings, Replica } from '../../src/raft/index.js';
+import { SeededRandom } from '../../src/seeded-random.js';
 import { type ControllerStateMachine, NEWEST_LEVEL } from '../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from './clock.js';
 import { SimDisk } from './disk.js';
@@ -54,7 +54,7 @@ class Machine extends SimMachine {
 
 export class SimCluster {
   readonly scheduler: SimScheduler;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly network: SimNetwork;
   readonly machines = new Map<string, Machine>();
   readonly bootstrap: { nodes: ReadonlyMap<string, string>; shards: number; replicas: number | null };
@@ -92,7 +92,7 @@ export class SimCluster {
     this.scheduler = options.scheduler ?? new SimScheduler();
     this.#auth = options.auth;
     this.raft = { ...RAFT, ...options.raft };
-    this.random = new SimRandom(options.exactSeed ?? (options.seed ?? 1) + SEED_OFFSET);
+    this.random = new SeededRandom(options.exactSeed ?? (options.seed ?? 1) + SEED_OFFSET);
     this.network = new SimNetwork(this.scheduler, this.random);
     const ids = Array.from({ length: options.nodes }, (_, i) => `n${i + 1}`);
     const nodes = new Map(ids.map((id) => [id, addressOf(id)]));

@@ -3,7 +3,6 @@
  * production API code, without sockets.
  */
 
-import type { SimRandom } from '../../src/kv/chaos/support/random.js';
 import {
   type HttpRequest,
   type HttpResponse,
@@ -13,6 +12,7 @@ import {
 } from '../../src/kv/client/index.js';
 import type { ClientClock } from '../../src/kv/client/system-ports.js';
 import type { ResponseStream } from '../../src/kv/server/http/server/response.js';
+import type { SeededRandom } from '../../src/seeded-random.js';
 import type { SimScheduler } from './clock.js';
 import { serveRequest } from './sim-api.js';
 import type { SimMachine } from './sim-machine.js';
@@ -33,7 +33,7 @@ export interface SimClientOptions {
   readonly direct: boolean;
   /** Default: the root token. */
   readonly token?: string;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
 }
 
 type SentListener = (request: HttpRequest, response: Promise<HttpResponse>) => void;
@@ -49,15 +49,15 @@ export const clientClock = (scheduler: SimScheduler): ClientClock => ({
 export class SimHttp {
   readonly #scheduler: SimScheduler;
   readonly #nodes: ReadonlyMap<string, HttpHost>;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly faults: HttpFaults = { loss: 0, delayMaxMs: 1, late: 0 };
-  readonly #lateness: SimRandom;
+  readonly #lateness: SeededRandom;
   #brokenUntilMs = 0;
   #onSent: SentListener = () => {};
   /** Responds at the address of a node that is down. Without a response, the connection is refused. */
   stranger: (host: string, request: HttpRequest) => HttpResponse | null = () => null;
 
-  constructor(scheduler: SimScheduler, nodes: ReadonlyMap<string, HttpHost>, random: SimRandom) {
+  constructor(scheduler: SimScheduler, nodes: ReadonlyMap<string, HttpHost>, random: SeededRandom) {
     this.#scheduler = scheduler;
     this.#nodes = nodes;
     this.#random = random.fork('http');

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { EntryKind, type LogWrite } from '../../src/raft/index.js';
+import { SeededRandom } from '../../src/seeded-random.js';
 import { SimClock, SimScheduler } from './clock.js';
 import { SimDisk } from './disk.js';
 import { DurableLog } from './durable-log.js';
@@ -27,7 +27,7 @@ const birth = {
 describe('recoverAfterPowerCut', () => {
   it('finds acknowledged writes but not those in flight', async () => {
     const scheduler = new SimScheduler();
-    const random = new SimRandom(1);
+    const random = new SeededRandom(1);
     const disk = new SimDisk({ random });
     const durable = new DurableLog();
     const log = new SimLog({ disk, durable, clock: new SimClock(scheduler, { rate: 1 }), random, segmentBytes: 4096 });
@@ -55,7 +55,7 @@ describe('recoverAfterPowerCut', () => {
   it('can be triggered by every file removal', () => {
     let removed = 0;
     const disk = new SimDisk({
-      random: new SimRandom(1),
+      random: new SeededRandom(1),
       removed: () => {
         removed++;
         expect(disk.list()).toEqual(['b']);

@@ -3,9 +3,9 @@
  * Integration tests use it through `SimCluster`, and the simulator extends it with faults.
  */
 
-import type { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { ClusterNode, type NodeHooks, type NodePorts, type NodeSetup } from '../../src/kv/node/index.js';
 import type { Clock, PeerAddress } from '../../src/raft/index.js';
+import type { SeededRandom } from '../../src/seeded-random.js';
 import { FIRST_LEVEL, NEWEST_LEVEL } from '../../src/shardctrl/index.js';
 import type { SimClock } from './clock.js';
 import type { SimDisk } from './disk.js';
@@ -20,7 +20,7 @@ export const addressOf = (id: string): string => `${id}:7101`;
 interface ProcessOptions {
   readonly clock: SimClock;
   readonly log: SimLog;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly setup: Pick<NodeSetup, 'bootstrap' | 'join' | 'raft' | 'watch' | 'journal'>;
   readonly hooks: Pick<NodeHooks, 'event' | 'recentEvents' | 'audit' | 'fatal'>;
   /** Sees each peer event before the node does. */
@@ -158,7 +158,7 @@ export class SimMachine {
   }
 
   /** Kills the process. A power cut also loses some or all unsynced data. `what` is as for `SimNetwork.crash`. */
-  kill(kind: CrashKind, random: SimRandom, what: 'process' | 'host' = 'process'): void {
+  kill(kind: CrashKind, random: SeededRandom, what: 'process' | 'host' = 'process'): void {
     this.clock?.stop();
     Object.assign(this, { clock: null, transport: null, log: null, node: null });
     this.#network.crash(this.id, what);

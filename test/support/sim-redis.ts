@@ -1,17 +1,17 @@
 /** Connections of the Redis protocol to a simulated cluster, without sockets. */
 
 import { UNLIMITED } from '../../src/kv/api/limits/allowance.js';
-import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { parseReply, type Resp } from '../../src/kv/chaos/support/resp-client.js';
 import type { ClusterNode } from '../../src/kv/node/index.js';
-import { ServerFigures } from '../../src/kv/server/redis/connections/server-figures.js';
-import { ClientSession, type SessionServices } from '../../src/kv/server/redis/connections/session.js';
-import { encodeReply, type Reply } from '../../src/kv/server/redis/protocol/reply.js';
-import { Hub } from '../../src/kv/server/redis/pubsub/hub.js';
-import { ScriptCache } from '../../src/kv/server/redis/scripts/script-cache.js';
-import { SharedScripts } from '../../src/kv/server/redis/scripts/shared-scripts.js';
-import { Executor } from '../../src/kv/server/redis/steps/executor.js';
-import type { ScriptRunner } from '../../src/kv/server/redis/steps/step.js';
+import { ServerFigures } from '../../src/kv/redis/connections/server-figures.js';
+import { ClientSession, type SessionServices } from '../../src/kv/redis/connections/session.js';
+import { encodeReply, type Reply } from '../../src/kv/redis/protocol/reply.js';
+import { Hub } from '../../src/kv/redis/pubsub/hub.js';
+import { ScriptCache } from '../../src/kv/redis/scripts/script-cache.js';
+import { SharedScripts } from '../../src/kv/redis/scripts/shared-scripts.js';
+import { Executor } from '../../src/kv/redis/steps/executor.js';
+import type { ScriptRunner } from '../../src/kv/redis/steps/step.js';
+import { SeededRandom } from '../../src/seeded-random.js';
 import type { SimCluster } from './sim-cluster.js';
 
 type Command = string | readonly (string | number)[];
@@ -25,7 +25,7 @@ export function sessionServices(
   uniqueId: string,
   scripts = NO_SCRIPTS,
 ): SessionServices {
-  const random = new SimRandom(uniqueId);
+  const random = new SeededRandom(uniqueId);
   const base = { kv, valueBytes: 1_048_576, monotonicMs };
   return {
     ...base,

@@ -2,13 +2,13 @@
 import { setMaxListeners } from 'node:events';
 import { availableParallelism, loadavg } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
+import type { SeededRandom } from '../../seeded-random.js';
 import { AvailabilityProbe } from './monitor/availability-probe.js';
 import type { ClusterMonitor } from './monitor/cluster-monitor.js';
 import type { Journal } from './monitor/journal.js';
 import type { ChaosOptions } from './options.js';
 import { type Judgement, judgeHistories } from './report/judge.js';
 import type { RunRecord, Untested } from './report/run-record.js';
-import type { SimRandom } from './support/random.js';
 import { sleep } from './support/sleep.js';
 import type { Testbed } from './testbed/testbed.js';
 import { WorkloadSet } from './workloads/workload-set.js';
@@ -67,7 +67,7 @@ export class ChaosRun {
   /** The endpoints that the final reads avoid. */
   #avoided: readonly string[] = [];
 
-  constructor(options: ChaosOptions, target: Target, journal: Journal, random: SimRandom) {
+  constructor(options: ChaosOptions, target: Target, journal: Journal, random: SeededRandom) {
     this.#options = options;
     this.#target = target;
     this.#journal = journal;

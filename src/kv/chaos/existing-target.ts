@@ -1,6 +1,7 @@
 /** A cluster that the operator runs, and that may hold other data. The run changes it only as it was told to. */
 
 import { join } from 'node:path';
+import type { SeededRandom } from '../../seeded-random.js';
 import { withoutLogin } from '../api/text/url.js';
 import { type ClusterView, type MapView, QuorateClient } from '../client/index.js';
 import { type DriverContext, newPrefix, type Target } from './chaos-run.js';
@@ -16,7 +17,6 @@ import type { ChaosOptions, Connection, ExistingCluster } from './options.js';
 import { clusterJudgement, type Judgement } from './report/judge.js';
 import type { Untested } from './report/run-record.js';
 import { InputError } from './support/input-error.js';
-import type { SimRandom } from './support/random.js';
 import { setAccess } from './support/raw-http.js';
 import type { Workload } from './workloads/workload.js';
 
@@ -91,13 +91,13 @@ export class ExistingTarget implements Target {
   readonly planned: readonly string[];
   readonly #options: Options;
   readonly #journal: Journal;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #client: QuorateClient;
   readonly #plans: Plans;
   readonly #log: UndoLog;
   readonly #unsupported: readonly Workload[];
 
-  constructor(options: Options, { view, map, unsupported }: InitialState, journal: Journal, random: SimRandom) {
+  constructor(options: Options, { view, map, unsupported }: InitialState, journal: Journal, random: SeededRandom) {
     const { cluster, background, seed, out } = options;
     this.#options = options;
     this.#journal = journal;

@@ -1,4 +1,6 @@
 /** The work of `quorate chaos`, which is the only command that loads this folder. See docs/operators/chaos.md. */
+
+import { SeededRandom } from '../../seeded-random.js';
 import { ChaosRun, type Target } from './chaos-run.js';
 import { undoAll } from './existing/undo.js';
 import { UndoLog } from './existing/undo-log.js';
@@ -15,7 +17,6 @@ import { renderRecheck, renderSummary } from './report/terminal.js';
 import { EXIT, verdictOf } from './report/verdict.js';
 import { detectMachine, needsIsolation, planRun } from './run-plan.js';
 import { InputError } from './support/input-error.js';
-import { SimRandom } from './support/random.js';
 import { currentIsolation, enterIsolation, possibleIsolation, runIsolated } from './testbed/isolation.js';
 import type { Program } from './testbed/process-cluster.js';
 import { ScratchDirectory } from './testbed/scratch-directory.js';
@@ -125,12 +126,12 @@ function begin({ seed }: ChaosOptions, { interrupt, force, print }: ChaosPorts) 
   const journal = new Journal(() => performance.now() - zeroMs, print);
   interrupt.addEventListener('abort', () => journal.endEarly('stopping early; press Ctrl-C again to exit immediately'));
   force.addEventListener('abort', () => process.exit(EXIT.interrupted));
-  return { journal, random: new SimRandom(seed) };
+  return { journal, random: new SeededRandom(seed) };
 }
 
 async function runOn(target: Target, options: ChaosOptions, journal: Journal, ports: ChaosPorts): Promise<number> {
   await target.monitor.start();
-  const record = await new ChaosRun(options, target, journal, new SimRandom(options.seed)).run(ports.interrupt);
+  const record = await new ChaosRun(options, target, journal, new SeededRandom(options.seed)).run(ports.interrupt);
   const summary = summarize(record);
   try {
     writeReport(options.out, record, summary);

@@ -1,4 +1,6 @@
 /** A cluster that the run starts itself, and so can break in every way. */
+
+import type { SeededRandom } from '../../seeded-random.js';
 import { QuorateClient } from '../client/index.js';
 import { type DriverContext, MAX_COMPLETE_RUN_MS, newPrefix, type Target } from './chaos-run.js';
 import { FaultDriver } from './drivers/fault-driver.js';
@@ -13,7 +15,6 @@ import type { ChaosOptions, LocalCluster } from './options.js';
 import { clusterJudgement, type Judgement } from './report/judge.js';
 import type { Untested } from './report/run-record.js';
 import type { RunPlan } from './run-plan.js';
-import type { SimRandom } from './support/random.js';
 import { sleep } from './support/sleep.js';
 import type { Testbed } from './testbed/testbed.js';
 
@@ -37,7 +38,7 @@ export class LocalTarget implements Target {
   readonly #options: ChaosOptions & { readonly cluster: LocalCluster };
   readonly #plan: RunPlan;
   readonly #journal: Journal;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #client: QuorateClient;
   readonly #plans: Plans;
   readonly #logCheck: LogCheck;
@@ -50,7 +51,7 @@ export class LocalTarget implements Target {
     plan: RunPlan,
     testbed: Testbed,
     journal: Journal,
-    random: SimRandom,
+    random: SeededRandom,
   ) {
     const { cluster, background, seed } = options;
     this.#options = options;

@@ -28,13 +28,13 @@ import {
   startUpgradeDriver,
 } from '../../shardctrl/index.js';
 import type { Tracer } from '../api/telemetry/tracing.js';
+import type { DiskSpaceGuard } from '../cluster/capacity/disk-space-guard.js';
+import type { Components } from '../cluster/components.js';
 import { controllerMachineOf, proposeToController } from '../cluster/map/controller-service.js';
-import type { DiskSpaceGuard } from '../cluster/map/disk-space-guard.js';
-import type { ProposalClock } from '../cluster/map/proposal-clock.js';
 import type { InitialMembers } from '../cluster/peers/initial-members.js';
 import type { LossReports } from '../cluster/peers/loss-reports.js';
-import type { Components } from '../cluster/replica/components.js';
 import type { Throttle } from '../cluster/throttle/throttle.js';
+import type { ProposalClock } from '../cluster/time/proposal-clock.js';
 import type { DiskUse } from '../maintenance/compaction/disk-use.js';
 import { describeBalance } from '../reshard/load/balance-view.js';
 import type { BootstrapSpec } from './node-options.js';

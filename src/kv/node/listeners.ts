@@ -90,7 +90,7 @@ export async function listenClients(options: ClientListenerOptions): Promise<Cli
 
   let redis: string | null = null;
   if (config.listen.redis !== undefined) {
-    const { createRedisApi, REDIS_OPERATIONS } = await import('../server/redis/redis-api.js');
+    const { createRedisApi, REDIS_OPERATIONS } = await import('../redis/redis-api.js');
     for (const operation of REDIS_OPERATIONS) metrics.declare(operation);
     const redisApi = createRedisApi({ ...shared, clock: systemClock, valueBytes, version: readVersion() });
     redis = `redis${secure}://${await listen(redisApi.server, await resolve(config.listen.redis), log)}`;

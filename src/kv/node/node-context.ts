@@ -9,29 +9,29 @@ import {
   NEWEST_LEVEL,
   SlotState,
 } from '../../shardctrl/index.js';
-import { ClusterClock } from '../cluster/map/cluster-clock.js';
+import { DiskSpaceGuard } from '../cluster/capacity/disk-space-guard.js';
+import type { NodeComponents } from '../cluster/components.js';
+import { HeldWrites } from '../cluster/executor/held-writes.js';
+import { LockQueues } from '../cluster/executor/lock-queue.js';
 import { ControllerClient } from '../cluster/map/controller-client.js';
 import { controllerMachineOf } from '../cluster/map/controller-service.js';
-import { DiskSpaceGuard } from '../cluster/map/disk-space-guard.js';
 import { LeaderCache } from '../cluster/map/leader-cache.js';
 import { NodeLevels, raiseMinLevelMethod } from '../cluster/map/node-levels.js';
-import { ProposalClock } from '../cluster/map/proposal-clock.js';
 import { ShardMapCache } from '../cluster/map/shard-map-cache.js';
+import { ShardOutages } from '../cluster/outages/shard-outages.js';
 import { AddressBook } from '../cluster/peers/address-book.js';
 import { findControllerNodes } from '../cluster/peers/controller-nodes.js';
 import { Markers } from '../cluster/peers/markers.js';
 import { NodeHealth } from '../cluster/peers/node-health.js';
 import { NodeLiveness } from '../cluster/peers/node-liveness.js';
-import type { NodeComponents } from '../cluster/replica/components.js';
-import { HeldWrites } from '../cluster/replica/held-writes.js';
-import { LockQueues } from '../cluster/replica/lock-queue.js';
 import { ShardClient } from '../cluster/replica/shard-client.js';
-import { ShardOutages } from '../cluster/replica/shard-outages.js';
 import { filterBytesOf, kvMachineOf, shardReplicas } from '../cluster/replica/state-access.js';
 import { Rpc } from '../cluster/rpc/rpc.js';
 import { RateController } from '../cluster/throttle/rate-controller.js';
 import { Throttle } from '../cluster/throttle/throttle.js';
 import { WorkPriorities } from '../cluster/throttle/work-priorities.js';
+import { ClusterClock } from '../cluster/time/cluster-clock.js';
+import { ProposalClock } from '../cluster/time/proposal-clock.js';
 import { ClusterCapacity } from '../config/resources/cluster-capacity.js';
 import { decodeCommand, IdempotencyChecks, KvStateMachine } from '../storage/store/index.js';
 import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';

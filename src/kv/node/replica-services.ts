@@ -1,7 +1,7 @@
 /** Wires the services that look after this node's own replicas: their creation and removal, their files, and a safe stop. */
 
-import { ReplicaReconciler } from '../cluster/replica/replica-reconciler.js';
-import { StopGuard } from '../cluster/replica/stop-guard.js';
+import { ReplicaReconciler } from '../cluster/membership/replica-reconciler.js';
+import { StopGuard } from '../cluster/membership/stop-guard.js';
 import { Compactor } from '../maintenance/compaction/compactor.js';
 import type { DiskUse } from '../maintenance/compaction/disk-use.js';
 import { Cleaner } from '../reshard/cleanup/cleaner.js';

@@ -1,12 +1,12 @@
 /** Wires the shard-level services: migration, membership changes, verification, backups and background maintenance. */
 
 import type { GroupId } from '../../raft/index.js';
-import { expiryTask, filterTask } from '../cluster/replica/expiry-task.js';
-import { initialSlotsTask } from '../cluster/replica/initial-slots-task.js';
-import { levelTask } from '../cluster/replica/level-task.js';
-import { serveMembers } from '../cluster/replica/members-service.js';
-import { ShardMaintenance } from '../cluster/replica/shard-maintenance.js';
+import { serveMembers } from '../cluster/membership/members-service.js';
 import { shardMethods } from '../cluster/replica/shard-methods.js';
+import { expiryTask, filterTask } from '../cluster/tasks/expiry-task.js';
+import { initialSlotsTask } from '../cluster/tasks/initial-slots-task.js';
+import { levelTask } from '../cluster/tasks/level-task.js';
+import { ShardMaintenance } from '../cluster/tasks/shard-maintenance.js';
 import { BackupSource } from '../maintenance/backup/backup-source.js';
 import { ScanService } from '../maintenance/verify/scan-service.js';
 import { pageImporter } from '../reshard/migration/destination.js';

@@ -1,7 +1,7 @@
 /** Measures how fast the throttle lets a plan or its cleanup go beside clients, and what the clients notice. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ProxyLinks } from '../../../src/kv/chaos/network/proxy-links.js';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import type { LocalClusterOptions } from '../../e2e/support/local-cluster.js';
 import { freePorts } from '../../e2e/support/ports.js';
 import { buildIn, withCluster } from '../support/cluster.js';
@@ -76,7 +76,7 @@ async function openProxies(): Promise<{ links: ProxyLinks; options: LocalCluster
     peerPort: ports[3 * i + 1]!,
     proxyPort: ports[3 * i + 2]!,
   }));
-  const links = await ProxyLinks.open(hosts, new SimRandom(1));
+  const links = await ProxyLinks.open(hosts, new SeededRandom(1));
   for (const [i, id] of NODES.entries()) links.attach(id, i);
   const at = (port: number): string => `127.0.0.1:${port}`;
   const addresses = hosts.map((host) => ({

@@ -167,7 +167,7 @@ export const BROKEN_BUILDS: readonly BrokenBuild[] = [
     // Narrower than the mutant of this name: transactions, overwrites and deletions still respect the lock.
     edits: [
       {
-        file: 'src/kv/cluster/replica/local-executor.ts',
+        file: 'src/kv/cluster/executor/local-executor.ts',
         find: 'if (!keys?.some(',
         replace: "if ((write?.kind === 'put' && !replica.machine.txns.isLocked(write.key)) || !keys?.some(",
       },

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { FaultDriver } from '../../../src/kv/chaos/drivers/fault-driver.js';
 import { Journal } from '../../../src/kv/chaos/monitor/journal.js';
 import type { ClusterContext } from '../../../src/kv/chaos/nemeses/nemesis.js';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());
@@ -29,7 +29,7 @@ async function runCycle(
   }));
   const running = new FaultDriver({
     ...{ nemeses, aimedMs, background: [background], limitMs: 1, repeats: false },
-    context: { journal, random: new SimRandom('1'), signal: journal.ended } as ClusterContext,
+    context: { journal, random: new SeededRandom('1'), signal: journal.ended } as ClusterContext,
     probe: { whenServed: async () => servesDuringFault || !isFaulty, describeOutage: () => 's1 not served' },
     runExclusive: (work) => work(),
   }).run();

@@ -1,8 +1,8 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { createClient } from '../../../src/kv/chaos/workloads/clients.js';
 import type { WorkloadContext } from '../../../src/kv/chaos/workloads/workload.js';
 import type { HttpSend } from '../../../src/kv/client/index.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 
 const ENDPOINTS = ['http://127.0.0.1:7001', 'http://127.0.0.1:7002'];
 
@@ -13,7 +13,7 @@ it('finds the endpoint of a probe, whose path has no `/v1/`', async () => {
     name: 'w',
     endpoints: ENDPOINTS,
     currentEndpoints: () => ENDPOINTS,
-    random: new SimRandom('1'),
+    random: new SeededRandom('1'),
     nodeAt,
     send,
   };

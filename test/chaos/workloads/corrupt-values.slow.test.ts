@@ -4,12 +4,12 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { Journal } from '../../../src/kv/chaos/monitor/journal.js';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { APPEND } from '../../../src/kv/chaos/workloads/append.js';
 import { checkWorkload } from '../../../src/kv/chaos/workloads/check.js';
 import { COUNTER } from '../../../src/kv/chaos/workloads/counter.js';
 import { REGISTER } from '../../../src/kv/chaos/workloads/register.js';
 import { WorkloadSet } from '../../../src/kv/chaos/workloads/workload-set.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 
 let writes = 0;
 
@@ -44,7 +44,7 @@ describe('a corrupt value', () => {
       nodeAt: String,
       testbed: null,
       keys: 1,
-      random: new SimRandom('1'),
+      random: new SeededRandom('1'),
     };
     const journal = new Journal(
       () => performance.now(),

@@ -5,10 +5,10 @@
 import { createHash } from 'node:crypto';
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { encodeCommand, type Resp, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import type { Command } from '../../../src/kv/server/redis/commands/definition.js';
-import { COMMANDS, findCommand } from '../../../src/kv/server/redis/commands/table.js';
+import type { Command } from '../../../src/kv/redis/commands/definition.js';
+import { COMMANDS, findCommand } from '../../../src/kv/redis/commands/table.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { hasValkey, NEEDS_VALKEY, startValkey, type Valkey } from '../../support/valkey.js';
 import { LocalCluster } from '../support/local-cluster.js';
 import { ALL_KEYS, type Args, PATTERNS, RandomCommands } from './random-commands.js';
@@ -81,7 +81,7 @@ async function connectBoth(node: number): Promise<[ours: RespClient, valkeys: Re
 }
 
 class Sequence {
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #commands: RandomCommands;
   readonly #databases: readonly number[];
   readonly #connections: RespClient[][] = [];
@@ -93,7 +93,7 @@ class Sequence {
   constructor(seed: number, succeeded: Set<string>) {
     this.#seed = seed;
     this.#succeeded = succeeded;
-    this.#random = new SimRandom(seed);
+    this.#random = new SeededRandom(seed);
     this.#databases = [seed % WORKERS, (seed % WORKERS) + WORKERS];
     this.#commands = new RandomCommands(this.#random, this.#databases);
   }
@@ -267,7 +267,7 @@ it.each(LUA_LIBRARIES)(
     const differences: string[] = [];
     let errors = 0;
     for (let seed = FIRST_SEED; seed < FIRST_SEED + SEQUENCES; seed++) {
-      const lua = new RandomLua(new SimRandom(seed));
+      const lua = new RandomLua(new SeededRandom(seed));
       const calls = Array.from({ length: LUA_CALLS }, () => lua[library]());
       const commands = calls.map((call) => ['eval', scriptFor(call), 0]);
       const [ours, valkeys] = await Promise.all(clients.map((client) => client.pipeline(commands)));
@@ -286,7 +286,7 @@ it.each(['2', '3'])(
   'sends a subscriber in RESP%s what Valkey does',
   { timeout: 60_000 + 500 * SEQUENCES },
   async (protocol) => {
-    const random = new SimRandom(`${FIRST_SEED} ${protocol}`);
+    const random = new SeededRandom(`${FIRST_SEED} ${protocol}`);
     const [subscribers, publishers] = [await connectBoth(0), await connectBoth(1)];
     onTestFinished(() => {
       for (const client of [...subscribers, ...publishers]) client.close();

@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { encodeCommand, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
 import { QuorateClient } from '../../../src/kv/client/index.js';
-import { COMMANDS, findCommand } from '../../../src/kv/server/redis/commands/table.js';
-import { LIBRARY } from '../../../src/kv/server/redis/scripts/lua-library.js';
+import { COMMANDS, findCommand } from '../../../src/kv/redis/commands/table.js';
+import { LIBRARY } from '../../../src/kv/redis/scripts/lua-library.js';
 import { LocalCluster, until } from '../support/local-cluster.js';
 import { blockOf, type Call, extremeCalls, FIXTURES, times } from './extreme-commands.js';
 

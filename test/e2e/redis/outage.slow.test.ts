@@ -7,8 +7,8 @@ import { promisify } from 'node:util';
 import { afterAll, afterEach, beforeAll, expect, it, onTestFinished, type TestContext } from 'vitest';
 import { bothWays } from '../../../src/kv/chaos/network/links.js';
 import { ProxyLinks } from '../../../src/kv/chaos/network/proxy-links.js';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { OK, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { LocalCluster, until } from '../support/local-cluster.js';
 import { freePorts } from '../support/ports.js';
 
@@ -43,7 +43,7 @@ beforeAll(async () => {
       const ports = await freePorts(9);
       const hosts = ids.map((_, i) => ({ peerPort: ports[3 + i]!, proxyPort: ports[6 + i]! }));
       await links?.close();
-      links = await ProxyLinks.open(hosts, new SimRandom(1));
+      links = await ProxyLinks.open(hosts, new SeededRandom(1));
       for (const [i, id] of ids.entries()) links.attach(id, i);
       const at = (i: number): string => `127.0.0.1:${ports[i]}`;
       return ids.map((_, i) => ({ http: at(i), peer: at(3 + i), advertisedPeer: at(6 + i) }));

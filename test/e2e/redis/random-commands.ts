@@ -1,5 +1,5 @@
 /** Generates the commands of the differential test, mostly valid ones on a few keys, and often with one flaw. */
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 
 export type Args = readonly string[];
 /** One or several arguments. */
@@ -66,13 +66,13 @@ export const ABSOLUTE_FROM_MS = Date.UTC(2200, 0);
 export const TTL_STEP_MS = 1_000_000;
 
 export class RandomCommands {
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #databases: readonly number[];
   readonly #ttlSteps: number[];
   /** The arguments of each command, by its name in the table. */
   readonly generators: Readonly<Record<string, () => Part>>;
 
-  constructor(random: SimRandom, databases: readonly number[]) {
+  constructor(random: SeededRandom, databases: readonly number[]) {
     this.#random = random;
     this.#databases = databases;
     this.#ttlSteps = random.shuffle(Array.from({ length: 1_000 }, (_, i) => i + 1));

@@ -1,5 +1,5 @@
 /** Generates calls of Lua's libraries for the differential test. Most are valid, and many use numbers beyond 32 bits. */
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 
 export const LUA_LIBRARIES = ['struct', 'cjson', 'cmsgpack', 'bit', 'string', 'table', 'math', 'base'] as const;
 
@@ -48,9 +48,9 @@ return all(${expression})`;
 
 /** Each public method returns an expression that calls the library of its name. */
 export class RandomLua {
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
 
-  constructor(random: SimRandom) {
+  constructor(random: SeededRandom) {
     this.#random = random;
   }
 

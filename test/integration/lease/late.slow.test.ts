@@ -1,8 +1,8 @@
 /** Late requests under clock faults and in queues, and the cleanup of ended leases under further faults. */
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { Reserved } from '../../../src/kv/api/data/reserved-keys.js';
-import { WriteDeadlines } from '../../../src/kv/cluster/map/write-deadlines.js';
 import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
+import { WriteDeadlines } from '../../../src/kv/cluster/time/write-deadlines.js';
 import type { DueRecord } from '../../../src/kv/storage/store/index.js';
 import { CONTROLLER_GROUP } from '../../../src/shardctrl/index.js';
 import { dropMessages } from '../../support/transport/raft-frames.js';

@@ -1,6 +1,6 @@
 /** Copies that take many calls, or that compete with fast writers, all with default settings. */
 import { describe, expect, it, vi } from 'vitest';
-import { HeldWrites } from '../../../src/kv/cluster/replica/held-writes.js';
+import { HeldWrites } from '../../../src/kv/cluster/executor/held-writes.js';
 import { CONTROLLER_GROUP, slotOfKey } from '../../../src/shardctrl/index.js';
 import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 

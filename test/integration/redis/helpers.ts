@@ -1,14 +1,9 @@
 import { expect } from 'vitest';
 import type { Resp } from '../../../src/kv/chaos/support/resp-client.js';
-import { findCommand } from '../../../src/kv/server/redis/commands/table.js';
-import { Workspace } from '../../../src/kv/server/redis/keyspace/workspace.js';
-import { type Reply, replyOf } from '../../../src/kv/server/redis/protocol/reply.js';
-import {
-  isScriptUse,
-  runStepwise,
-  type ScriptCall,
-  type ScriptRunner,
-} from '../../../src/kv/server/redis/steps/step.js';
+import { findCommand } from '../../../src/kv/redis/commands/table.js';
+import { Workspace } from '../../../src/kv/redis/keyspace/workspace.js';
+import { type Reply, replyOf } from '../../../src/kv/redis/protocol/reply.js';
+import { isScriptUse, runStepwise, type ScriptCall, type ScriptRunner } from '../../../src/kv/redis/steps/step.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 import { SimRedis } from '../../support/sim-redis.js';
 import { sleep } from '../snapshot/helpers.js';

@@ -2,9 +2,9 @@ import { afterEach, describe, expect, it, vi } from 'vitest';
 import { OK, type Resp } from '../../../src/kv/chaos/support/resp-client.js';
 import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
 import { BACKLOG, publishMethod } from '../../../src/kv/data/broadcast/message-link.js';
-import { findCommand } from '../../../src/kv/server/redis/commands/table.js';
-import { Workspace } from '../../../src/kv/server/redis/keyspace/workspace.js';
-import { runStepwise, type ScriptRunner } from '../../../src/kv/server/redis/steps/step.js';
+import { findCommand } from '../../../src/kv/redis/commands/table.js';
+import { Workspace } from '../../../src/kv/redis/keyspace/workspace.js';
+import { runStepwise, type ScriptRunner } from '../../../src/kv/redis/steps/step.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 import { type SimConnection, SimRedis } from '../../support/sim-redis.js';
 

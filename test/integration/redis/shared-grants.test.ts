@@ -2,7 +2,7 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { UNLIMITED } from '../../../src/kv/api/limits/allowance.js';
 import { OK, type Resp } from '../../../src/kv/chaos/support/resp-client.js';
-import { Workspace } from '../../../src/kv/server/redis/keyspace/workspace.js';
+import { Workspace } from '../../../src/kv/redis/keyspace/workspace.js';
 import { ROOT_TOKEN } from '../../support/sim-auth.js';
 import { unwrap } from '../../support/sim-cluster.js';
 import { type SimConnection, SimRedis } from '../../support/sim-redis.js';

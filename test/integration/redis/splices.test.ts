@@ -1,6 +1,6 @@
 /** A command that changes part of a value logs only that part. */
 import { afterEach, expect, it, vi } from 'vitest';
-import { LocalExecutor } from '../../../src/kv/cluster/replica/local-executor.js';
+import { LocalExecutor } from '../../../src/kv/cluster/executor/local-executor.js';
 import { LEVEL_4 } from '../../../src/shardctrl/index.js';
 import { keys, start } from './helpers.js';
 

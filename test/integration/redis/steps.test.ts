@@ -2,7 +2,7 @@
 
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { OK, type Resp } from '../../../src/kv/chaos/support/resp-client.js';
-import { Store } from '../../../src/kv/server/redis/steps/store.js';
+import { Store } from '../../../src/kv/redis/steps/store.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 import { SimRedis } from '../../support/sim-redis.js';

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { expect, it, vi } from 'vitest';
-import { LOCK_WAIT_MS, LockQueue } from '../../../src/kv/cluster/replica/lock-queue.js';
+import { LOCK_WAIT_MS, LockQueue } from '../../../src/kv/cluster/executor/lock-queue.js';
 import { lockKey } from '../../../src/kv/storage/store/index.js';
 import { replicaCounts } from '../../../src/shardctrl/planner/placement.js';
 import { mapOf } from '../../support/membership.js';

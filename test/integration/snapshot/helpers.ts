@@ -1,6 +1,6 @@
 /** Sends snapshot reads to a simulated cluster, and interrupts them between their steps. */
 import { onTestFinished } from 'vitest';
-import { SnapshotRead } from '../../../src/kv/data/snapshot/snapshot-read.js';
+import { SnapshotRead } from '../../../src/kv/data/snapshot-reads/snapshot-read.js';
 import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import { spyOn } from '../../sim/common/spy.js';
 import type { SimCluster } from '../../support/sim-cluster.js';

@@ -1,7 +1,7 @@
 /** Transactions that share a commit, in simulated time. Each keeps its own outcome, whatever happens to the others. */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { DiskSpaceGuard } from '../../../src/kv/cluster/map/disk-space-guard.js';
-import { LockQueue } from '../../../src/kv/cluster/replica/lock-queue.js';
+import { DiskSpaceGuard } from '../../../src/kv/cluster/capacity/disk-space-guard.js';
+import { LockQueue } from '../../../src/kv/cluster/executor/lock-queue.js';
 import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.js';
 import { type KvCommand, txnName } from '../../../src/kv/storage/store/index.js';
 import { errorOf, put, SimCluster } from '../../support/sim-cluster.js';

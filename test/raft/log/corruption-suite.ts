@@ -5,11 +5,11 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { index, term } from '../../../src/raft/index.js';
 import type { LogFiles } from '../../../src/raft/log/index.js';
 import { NodeLogFiles } from '../../../src/raft/log/node-log-files.js';
 import { scanSegment } from '../../../src/raft/log/segments/segment-scan.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimDisk } from '../../support/disk.js';
 import { temporaryDirectory } from '../../support/temporary-directory.js';
@@ -49,7 +49,7 @@ type Files = ReadonlyMap<string, Buffer>;
 type DiskFactory = (files: Files) => LogFiles;
 
 export const inMemory: DiskFactory = (files) => {
-  const disk = new SimDisk({ random: new SimRandom('corruption') });
+  const disk = new SimDisk({ random: new SeededRandom('corruption') });
   for (const [name, bytes] of files) disk.put(name, bytes);
   return disk;
 };
@@ -72,7 +72,7 @@ interface Written {
 
 /** Writes `HISTORY`. A closed log ends with a sync marker; a crashed one does not. */
 export function written(how: 'closed' | 'crashed', options = ONE_SEGMENT): Written {
-  const disk = new SimDisk({ random: new SimRandom('corruption') });
+  const disk = new SimDisk({ random: new SeededRandom('corruption') });
   const driven = new DrivenLog(disk, options);
   const ends = [driven.log.stats().bytes];
   for (const ops of HISTORY) {

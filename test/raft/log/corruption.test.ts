@@ -1,9 +1,9 @@
 /** Tests how recovery classifies corruption and attributes it to groups. */
 import { crc32c } from '@node-rs/crc32';
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { LogFiles } from '../../../src/raft/log/index.js';
 import { SEGMENT_HEADER_BYTES } from '../../../src/raft/log/segments/record-codec.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { hard } from '../../contract/log-storage.contract.js';
 import { SimDisk } from '../../support/disk.js';
 import {
@@ -45,7 +45,7 @@ describe('recovery from corruption', () => {
   });
 
   it('identifies a group whose records are all lost', () => {
-    const disk = new SimDisk({ random: new SimRandom('lost') });
+    const disk = new SimDisk({ random: new SeededRandom('lost') });
     const driven = new DrivenLog(disk, ONE_SEGMENT);
     driven.durably(create(3));
     const before = driven.log.stats().bytes;
@@ -77,7 +77,7 @@ describe('recovery from corruption', () => {
   ] as const)('corrupt groups after old segments are deleted, %s', (_name, newDisk) => {
     /** Corrupts the last batch of three idle groups, recovers, and reclaims the old segment. */
     function corruptAndCleaned(): LogFiles {
-      const disk = new SimDisk({ random: new SimRandom('verdict') });
+      const disk = new SimDisk({ random: new SeededRandom('verdict') });
       const driven = new DrivenLog(disk, ONE_SEGMENT);
       for (const group of [0, 1, 2]) driven.durably(create(group));
       driven.durably(append(0, 1, 2, 1), append(1, 1, 2, 1), append(2, 1, 2, 1));
@@ -172,7 +172,7 @@ describe('recovery from corruption', () => {
   });
 
   it('discards an intact unsynced batch after a torn one', () => {
-    const disk = new SimDisk({ random: new SimRandom('order') });
+    const disk = new SimDisk({ random: new SeededRandom('order') });
     const driven = new DrivenLog(disk, ONE_SEGMENT);
     driven.durably(create(1));
     const image = driven.image;

@@ -2,9 +2,9 @@
 import { cpSync, rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { LogCorruptError } from '../../../src/raft/log/index.js';
 import { NodeLogFiles } from '../../../src/raft/log/node-log-files.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { SimDisk } from '../../support/disk.js';
 import { needsPosix } from '../../support/platform.js';
 import { temporaryDirectory } from '../../support/temporary-directory.js';
@@ -15,7 +15,7 @@ const FIRST = '0000000001.wal';
 
 /** Writes three groups and kills the process, so that no sync marker follows the last batch. */
 function killed(options = ONE_SEGMENT) {
-  const disk = new SimDisk({ random: new SimRandom('end mark') });
+  const disk = new SimDisk({ random: new SeededRandom('end mark') });
   const driven = new DrivenLog(disk, options);
   for (const group of [0, 1, 2]) driven.durably(create(group));
   for (let i = 1; i <= 12; i++) driven.durably(append(i % 3, Math.ceil(i / 3), 1, 1));

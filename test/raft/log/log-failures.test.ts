@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { type LogStorage, openLogStorage } from '../../../src/raft/index.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { entry, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimDisk } from '../../support/disk.js';
 import { openInProcessLog } from '../../support/in-process-log.js';
@@ -21,8 +21,8 @@ const append = (log: LogStorage, at: number, bytes = 10) =>
   log.append({ group: 1, hardState: null, snapshot: null, entries: [entry(at, 1, 'x'.repeat(bytes))] });
 
 describe('a failing disk', () => {
-  const newDisk = () => new SimDisk({ random: new SimRandom('failures') });
-  const open = (disk: SimDisk) => new SimLog({ disk, clock: systemClock, random: new SimRandom('log') });
+  const newDisk = () => new SimDisk({ random: new SeededRandom('failures') });
+  const open = (disk: SimDisk) => new SimLog({ disk, clock: systemClock, random: new SeededRandom('log') });
 
   it('rejects all writes after a failed sync and never retries it', async () => {
     const disk = newDisk();
@@ -99,7 +99,7 @@ describe('a failing disk', () => {
 
   it('recovers from a power loss at any step of creating a log', () => {
     for (let seed = 0; seed < 300; seed++) {
-      const disk = new SimDisk({ random: new SimRandom(seed) });
+      const disk = new SimDisk({ random: new SeededRandom(seed) });
       disk.interrupt({ after: seed % 10, fromNextFile: false, die: () => disk.crash() });
       try {
         small(disk);
@@ -114,7 +114,7 @@ describe('a failing disk', () => {
   it('tolerates a deleted segment reappearing after a power loss', async () => {
     let cases = 0;
     for (let seed = 0; seed < 20; seed++) {
-      const disk = new SimDisk({ random: new SimRandom(seed) });
+      const disk = new SimDisk({ random: new SeededRandom(seed) });
       const first = small(disk);
       await create(first);
       await append(first, 1, 40_000);

@@ -1,8 +1,8 @@
 /** Checks the log against its model under random operations, full disks, power losses and bit flips. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { type Entry, index, type RecoveredGroup, term } from '../../../src/raft/index.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimDisk } from '../../support/disk.js';
 import { ProcessGone } from '../../support/process-gone.js';
@@ -12,7 +12,7 @@ const GROUPS = [0, 1, 2, 5];
 const OPTIONS = { segmentBytes: 4096, zeroAheadBytes: 512 };
 
 /** Picks a random operation that is valid in this state. */
-function drawOp(random: SimRandom, image: LogImage): LogOp {
+function drawOp(random: SeededRandom, image: LogImage): LogOp {
   const group = random.pick(GROUPS);
   const state = image.get(group);
   if (state === undefined) return write(group, random, { snapshot: random.int(0, 3) });
@@ -36,7 +36,7 @@ interface Draw {
   readonly entriesFrom?: number;
 }
 
-function write(group: number, random: SimRandom, draw: Draw): LogOp {
+function write(group: number, random: SeededRandom, draw: Draw): LogOp {
   const snapshot = draw.snapshot === undefined ? null : snapshotAt(draw.snapshot, 1, `e${random.u32()}`);
   const hardState = draw.hard ? hard(random.int(1, 99), random.int(0, 3), random.int(0, 99)) : null;
   const from = draw.entriesFrom ?? (snapshot !== null && random.chance(0.5) ? snapshot.index + 1 : null);
@@ -49,7 +49,7 @@ function write(group: number, random: SimRandom, draw: Draw): LogOp {
 
 const lastIndex = (state: RecoveredGroup): number => state.entries.at(-1)?.index ?? state.compacted.index;
 
-function drawOps(random: SimRandom, image: LogImage): LogOp[] {
+function drawOps(random: SeededRandom, image: LogImage): LogOp[] {
   const ops: LogOp[] = [];
   let now = image;
   for (let i = random.int(1, 4); i > 0; i--) {
@@ -64,7 +64,7 @@ function drawOps(random: SimRandom, image: LogImage): LogOp[] {
 function runOps(
   driven: DrivenLog,
   disk: SimDisk,
-  random: SimRandom,
+  random: SeededRandom,
   steps: number,
   { endFull = false, mayFill = true } = {},
 ): boolean {
@@ -134,7 +134,7 @@ describe('the log against its model', () => {
   it('recovers a prefix with all synced writes after power losses', () => {
     fc.assert(
       fc.property(seeds, (seed) => {
-        const random = new SimRandom(seed);
+        const random = new SeededRandom(seed);
         const disk = new SimDisk({ random: random.fork('disk'), sectorBytes: 64 });
         let images: readonly LogImage[] = [new Map()];
         let synced = 1;
@@ -165,7 +165,7 @@ describe('the log against its model', () => {
     let crashes = 0;
     fc.assert(
       fc.property(seeds, (seed) => {
-        const random = new SimRandom(seed);
+        const random = new SeededRandom(seed);
         const disk = new SimDisk({ random: random.fork('disk'), sectorBytes: 64 });
         let survivors: readonly LogImage[] = [new Map()];
         for (let restart = 0; restart < 8; restart++) {
@@ -201,7 +201,7 @@ describe('the log against its model', () => {
     let corrupt = 0;
     fc.assert(
       fc.property(seeds, (seed) => {
-        const random = new SimRandom(seed);
+        const random = new SeededRandom(seed);
         const disk = new SimDisk({ random: random.fork('disk'), sectorBytes: 64 });
         const driven = new DrivenLog(disk, OPTIONS);
         runOps(driven, disk, random, random.int(5, 80));
@@ -220,7 +220,7 @@ describe('the log against its model', () => {
   it('neither spreads nor forgets damage across restarts', () => {
     fc.assert(
       fc.property(seeds, (seed) => {
-        const random = new SimRandom(seed);
+        const random = new SeededRandom(seed);
         const disk = new SimDisk({ random: random.fork('disk'), sectorBytes: 64 });
         const first = new DrivenLog(disk, OPTIONS);
         runOps(first, disk, random, random.int(5, 60));

@@ -1,12 +1,12 @@
 /** Tests the log's use of disk and memory: segment cleaning, full disks and recovery cost. */
 import { describe, expect, it, vi } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { index, term } from '../../../src/raft/index.js';
 import { GroupTable } from '../../../src/raft/log/segments/group-table.js';
 import { BATCH_HEADER_BYTES, sealBatch, segmentName } from '../../../src/raft/log/segments/record-codec.js';
 import { encodePreamble } from '../../../src/raft/log/segments/segment-preamble.js';
 import { SegmentedLog } from '../../../src/raft/log/segments/segmented-log.js';
 import { WriteBatcher } from '../../../src/raft/log/write-batcher.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimDisk } from '../../support/disk.js';
@@ -54,7 +54,7 @@ function churn(driven: DrivenLog, from: number, count: number): void {
 
 describe('segment cleaning', () => {
   it('bounds disk use and preserves an idle group beside a busy one', { tags: 'slow' }, () => {
-    const disk = new SimDisk({ random: new SimRandom('space') });
+    const disk = new SimDisk({ random: new SeededRandom('space') });
     const driven = newLog(disk);
     let peak = 0;
     for (let round = 0; round < 40; round++) {
@@ -71,7 +71,7 @@ describe('segment cleaning', () => {
   });
 
   it('shrinks an idle log to its live entries, once', () => {
-    const disk = new SimDisk({ random: new SimRandom('shrink') });
+    const disk = new SimDisk({ random: new SeededRandom('shrink') });
     const driven = newLog(disk);
     for (let at = 2; at < 30; at++) driven.durably(append(1, at, 500));
     const shrunk = (): string[] => {
@@ -90,7 +90,7 @@ describe('segment cleaning', () => {
   });
 
   it('keeps recovery reads proportional to live data', { tags: 'slow' }, () => {
-    const disk = new SimDisk({ random: new SimRandom('reopen') });
+    const disk = new SimDisk({ random: new SeededRandom('reopen') });
     const driven = newLog(disk);
     churn(driven, 2, 2000);
     driven.log.close();
@@ -103,7 +103,7 @@ describe('segment cleaning', () => {
   });
 
   it('copies a large group until half of the log is live', () => {
-    const disk = new SimDisk({ random: new SimRandom('copies') });
+    const disk = new SimDisk({ random: new SeededRandom('copies') });
     const driven = newLog(disk);
     for (let at = 2; at < 100; at++) driven.durably(append(2, at, 400));
     churn(driven, 2, 1000);
@@ -117,7 +117,7 @@ describe('segment cleaning', () => {
   });
 
   it('detects corruption before deleting the original', () => {
-    const disk = new SimDisk({ random: new SimRandom('copy-corrupt') });
+    const disk = new SimDisk({ random: new SeededRandom('copy-corrupt') });
     const driven = newLog(disk);
     const segment = disk.list()[0]!;
     const at = disk.contents(segment).indexOf('first of 2');
@@ -130,7 +130,7 @@ describe('segment cleaning', () => {
 
 describe('a full disk', () => {
   it('deletes obsolete segments before blocking a write', () => {
-    const disk = new SimDisk({ random: new SimRandom('full') });
+    const disk = new SimDisk({ random: new SeededRandom('full') });
     const driven = newLog(disk);
     for (let at = 2; at < 60; at++) driven.durably(append(1, at, 500));
     // The disk fills after a compaction but before maintenance.
@@ -185,7 +185,7 @@ describe('a full disk', () => {
 
   const ROOMY = { segmentBytes: SEGMENT_BYTES, zeroAheadBytes: 4096 };
   function filled(): { disk: SimDisk; driven: DrivenLog } {
-    const disk = new SimDisk({ random: new SimRandom('filled') });
+    const disk = new SimDisk({ random: new SeededRandom('filled') });
     const driven = newLog(disk, ROOMY);
     for (let at = 2; at <= FILLED; at++) driven.durably(append(1, at, 500));
     expect(driven.log.stats().segments).toBeGreaterThan(4);
@@ -232,7 +232,7 @@ describe('a full disk', () => {
   });
 
   it('reclaims segments pinned by an idle group', () => {
-    const disk = new SimDisk({ random: new SimRandom('pinned') });
+    const disk = new SimDisk({ random: new SeededRandom('pinned') });
     const driven = newLog(disk, ROOMY);
     driven.durably(append(2, 2, 5000));
     for (let at = 2; at < 60; at++) driven.durably(append(1, at, 500));
@@ -250,7 +250,7 @@ describe('a full disk', () => {
     const RESERVE_BYTES = 4 * SEGMENT_BYTES;
 
     function blocked(freeBytes: number): { disk: SimDisk; driven: DrivenLog } {
-      const disk = new SimDisk({ random: new SimRandom('reserve') });
+      const disk = new SimDisk({ random: new SeededRandom('reserve') });
       const driven = newLog(disk, options);
       driven.durably(append(2, 2, 5000));
       for (let at = 2; at <= last; at++) driven.durably(append(1, at, 1000));
@@ -277,7 +277,7 @@ describe('a full disk', () => {
   });
 
   it('creates no segments for a write that cannot fit', () => {
-    const disk = new SimDisk({ random: new SimRandom('rolls') });
+    const disk = new SimDisk({ random: new SeededRandom('rolls') });
     const driven = newLog(disk, { segmentBytes: 8 * SEGMENT_BYTES, zeroAheadBytes: 4096 });
     for (let group = 3; group < 40; group++) {
       driven.durably({ kind: 'write', write: { group, hardState: null, snapshot: snapshotAt(0, 0), entries: [] } });
@@ -294,7 +294,7 @@ describe('a full disk', () => {
   });
 
   it('never discards live entries', () => {
-    const disk = new SimDisk({ random: new SimRandom('needed') });
+    const disk = new SimDisk({ random: new SeededRandom('needed') });
     const driven = newLog(disk);
     for (let at = 2; at < 60; at++) driven.durably(append(1, at, 500));
     const before = driven.image;
@@ -309,7 +309,7 @@ describe('a full disk', () => {
 
 describe('the in-process log', () => {
   it('reclaims obsolete segments on open', async () => {
-    const random = new SimRandom('opened');
+    const random = new SeededRandom('opened');
     const disk = new SimDisk({ random });
     const driven = newLog(disk);
     for (let at = 2; at < 60; at++) driven.durably(append(1, at, 500));
@@ -325,7 +325,7 @@ describe('the in-process log', () => {
 
 describe('recovered entries', () => {
   it('do not retain the memory of other groups', () => {
-    const disk = new SimDisk({ random: new SimRandom('memory') });
+    const disk = new SimDisk({ random: new SeededRandom('memory') });
     const [busy, quiet] = [1, 2];
     const driven = newLog(disk, { segmentBytes: 1024 * 1024, zeroAheadBytes: 0 });
     for (let at = 2; at <= 400; at++) driven.durably(append(busy, at, 5_000), append(quiet, at, 5));
@@ -345,7 +345,7 @@ const CONF = { voters: [{ id: 1, node: 'n1' }], outgoing: [], learners: [], lear
 const ENTRIES = 300;
 
 /** A disk with an empty log whose only segment has that number. */
-function diskOfAge(segment: number, random: SimRandom): SimDisk {
+function diskOfAge(segment: number, random: SeededRandom): SimDisk {
   const disk = new SimDisk({ random, name: 'old' });
   const salt = Buffer.alloc(8, 7);
   const table = new GroupTable();
@@ -368,7 +368,7 @@ describe('a long-lived log', () => {
     [131_072, 2 ** 31 - 2],
   ])('keeps working and recovers after %i TiB of writes', { tags: 'slow' }, async (_, segment) => {
     const scheduler = new SimScheduler();
-    const random = new SimRandom('old log');
+    const random = new SeededRandom('old log');
     const disk = diskOfAge(segment, random);
     const failures: string[] = [];
     const open = (): SimLog => {
@@ -420,7 +420,7 @@ describe('headroom', () => {
   }
 
   it('takes writes after a restart on a disk without free space', () => {
-    const disk = new SimDisk({ random: new SimRandom(1) });
+    const disk = new SimDisk({ random: new SeededRandom(1) });
     newLog(disk, options).log.close();
     disk.limitTo(0);
     let wasStarved = false;
@@ -432,7 +432,7 @@ describe('headroom', () => {
   });
 
   it('is exhausted once half of its headroom is used', () => {
-    const disk = new SimDisk({ random: new SimRandom(1) });
+    const disk = new SimDisk({ random: new SeededRandom(1) });
     newLog(disk, options).log.close();
     disk.limitTo(0);
     const states: boolean[] = [];
@@ -442,7 +442,7 @@ describe('headroom', () => {
   });
 
   it("takes only a bounded part of the engines' reserve", () => {
-    const disk = new SimDisk({ random: new SimRandom(1) });
+    const disk = new SimDisk({ random: new SeededRandom(1) });
     newLog(disk, options).log.close();
     disk.lowOnSpaceWhile(() => true);
     const bytes = fill(disk);

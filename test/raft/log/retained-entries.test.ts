@@ -1,8 +1,8 @@
 /** Tests how long the log keeps compacted entries for followers, and that it never returns wrong ones. */
 import { expect, it } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { index, term } from '../../../src/raft/index.js';
 import { entriesOf } from '../../../src/raft/log/segments/stored-group.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { entry, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimDisk } from '../../support/disk.js';
 import { DrivenLog } from './log-model.js';
@@ -12,7 +12,7 @@ const textOf = (group: number, at: number): string => `${group}/${at}`.padEnd(30
 
 /** Two groups have written and compacted the same indexes. Group 1 retains them. */
 function retaining() {
-  const disk = new SimDisk({ random: new SimRandom('retained') });
+  const disk = new SimDisk({ random: new SeededRandom('retained') });
   const driven = new DrivenLog(disk, { segmentBytes: 8192, zeroAheadBytes: 1024 });
   const append = (group: number, at: number) => {
     const snapshot = at === 1 ? snapshotAt(0, 0) : null;

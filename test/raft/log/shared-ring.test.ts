@@ -1,7 +1,7 @@
 /** Tests the ring buffer between the main thread and the log worker. */
 import { expect, it } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { FrameKind, RingReader, RingWriter, SharedControl } from '../../../src/raft/log/shared-ring.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 
 const CAPACITY = 256;
 
@@ -11,7 +11,7 @@ it('delivers frames of any size in order, with at most two large ones in flight'
   const large: ArrayBuffer[] = [];
   const writer = new RingWriter(control, memory, (bytes) => large.push(bytes));
   const reader = new RingReader(control, memory, () => large.shift()!);
-  const random = new SimRandom('frames');
+  const random = new SeededRandom('frames');
   const sent: string[] = [];
   let mostLarge = 0;
   for (let i = 0; i < 5_000; i++) {

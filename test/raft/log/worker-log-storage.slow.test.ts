@@ -2,8 +2,8 @@
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { index, LogFullError, type LogStorage, openLogStorage, term } from '../../../src/raft/index.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { entry, snapshotAt } from '../../contract/log-storage.contract.js';
 import { temporaryDirectory } from '../../support/temporary-directory.js';
 import { bundleWorker } from './bundled-worker.js';
@@ -32,7 +32,7 @@ describe('LogStorage disk use', () => {
   /** Keeps the log busy with staggered writers that retain three entries each. Returns the peak segment count. */
   async function busy(writesEach: number): Promise<number> {
     let peak = 0;
-    const random = new SimRandom('busy');
+    const random = new SeededRandom('busy');
     await Promise.all(
       Array.from({ length: GROUPS }, async (_, group) => {
         await create(group);

@@ -1,6 +1,5 @@
 /** Tests that a corrupt replica stops and reports why, without affecting other replicas. */
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import {
   index,
   type LogStorage,
@@ -9,6 +8,7 @@ import {
   type Transport,
   term,
 } from '../../../src/raft/index.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimEngines } from '../../support/engine/sim-engine.js';
 import { ChainMachine, chainOf, registerKey } from './chain-machine.js';
@@ -277,7 +277,7 @@ describe('opening a replica', () => {
     const transport = { self: 'n1', onFrame: () => undefined, onPeer: () => undefined } as unknown as Transport;
     const host = await ReplicaHost.open({
       clock: new SimClock(new SimScheduler()),
-      random: new SimRandom('kept'),
+      random: new SeededRandom('kept'),
       log,
       transport,
       engines,

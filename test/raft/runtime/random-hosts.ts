@@ -3,9 +3,9 @@
  * (core/random-cluster.ts) and runs much faster than the full simulator (test/sim).
  */
 
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { Entry, RaftSettings, Replica } from '../../../src/raft/index.js';
 import { LogClosedError, LogFullError } from '../../../src/raft/log/index.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { nextMemberStep, type ShardMember } from '../../../src/shardctrl/index.js';
 import { DurableLog } from '../../support/durable-log.js';
 import type { CrashKind } from '../../support/engine/sim-engine.js';
@@ -21,7 +21,7 @@ const GROUPS = 3;
 const RECOVERY_MS = 25_000;
 const FAR = Number.POSITIVE_INFINITY;
 
-const tinyLogs = (random: SimRandom): Partial<RaftSettings> => ({
+const tinyLogs = (random: SeededRandom): Partial<RaftSettings> => ({
   snapshotLogBytes: random.pick([500, 3_000, 20_000]),
   catchUpLogBytes: random.pick([0, 5_000]),
   // -1 sends every snapshot as files.
@@ -53,7 +53,7 @@ type Action = readonly [weight: number, run: () => void];
 
 export class RandomHosts {
   readonly world: World;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly models: GroupModel[] = [];
   readonly #actions: readonly (() => void)[];
   readonly #failures: string[] = [];
@@ -72,7 +72,7 @@ export class RandomHosts {
   };
 
   constructor(seed: number) {
-    this.#random = new SimRandom(`what befalls hosts ${seed}`);
+    this.#random = new SeededRandom(`what befalls hosts ${seed}`);
     this.world = new World(`hosts ${seed}`, tinyLogs(this.#random), NODES);
     for (const node of this.world.nodes) {
       this.#durable.set(node, new DurableLog());

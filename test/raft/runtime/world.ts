@@ -1,6 +1,5 @@
 /** A cluster of real `ReplicaHost`s on simulated ports. Nodes keep their disks across `crash` and `start`. */
 import { expect } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import {
   Channel,
   type GroupId,
@@ -11,6 +10,7 @@ import {
   type SnapshotThrottle,
 } from '../../../src/raft/index.js';
 import { decodeSnapshotFrame, type SnapshotFrame } from '../../../src/raft/runtime/snapshot/snapshot-codec.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimDisk } from '../../support/disk.js';
 import { SimEngines } from '../../support/engine/sim-engine.js';
@@ -210,14 +210,14 @@ export class World {
   readonly scheduler = new SimScheduler();
   /** For the nodes started from now on. */
   throttle: SnapshotThrottle | undefined;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly network: SimNetwork;
   readonly settings: RaftSettings;
   readonly nodes: readonly WorldNode[];
   readonly peers: ReadonlyMap<string, PeerAddress>;
 
   constructor(seed: string, settings: Partial<RaftSettings> = {}, size = 3) {
-    this.random = new SimRandom(seed);
+    this.random = new SeededRandom(seed);
     this.network = new SimNetwork(this.scheduler, this.random);
     this.settings = { ...SETTINGS, ...settings };
     const names = Array.from({ length: size }, (_, i) => `n${i + 1}`);

@@ -1,8 +1,8 @@
 /** The balance driver fed by a real load meter, whose rates decay slowly after a burst. */
 
 import { expect, it } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { LoadMeter } from '../../../src/kv/reshard/load/load-meter.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { BalanceDriver, type ControllerProposalOutcome, SLOT_COUNT } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { executePlan, MemoryController } from '../support/memory-controller.js';
@@ -13,7 +13,7 @@ async function world() {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
   const controller = await MemoryController.cluster(3, 3);
-  const meter = new LoadMeter(clock, new SimRandom(3));
+  const meter = new LoadMeter(clock, new SeededRandom(3));
   meter.start();
   const driver = new BalanceDriver({
     clock,

@@ -5,8 +5,8 @@
  */
 
 import { expect, it } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { findSplitSources } from '../../../src/kv/server/admin/plans/split-space.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import {
   type ControllerCommand,
   commandCheck,
@@ -42,7 +42,7 @@ function* subsets<T>(items: readonly T[], size: number, from = 0): Generator<T[]
 }
 
 class Run {
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   /** A zone that is listed several times gets more nodes. Empty if zones are not in use. */
   readonly #zones: string;
   /** 0 if hosts are not in use. */
@@ -53,7 +53,7 @@ class Run {
   #world!: MemberWorld;
 
   constructor(seed: number) {
-    this.#random = new SimRandom(seed);
+    this.#random = new SeededRandom(seed);
     this.#zones = this.#random.pick(['', 'ab', 'abc', 'abc', 'aabbc', 'aaaabc', 'aaabbcd', 'abcde']);
     this.#hostsPerZone = this.#random.pick([0, 2, 3, 10]);
     this.#isTight = this.#random.chance(0.7);

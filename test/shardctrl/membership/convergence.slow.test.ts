@@ -4,7 +4,7 @@
  */
 
 import { expect, it } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import type { ControllerCommand, ShardEntry } from '../../../src/shardctrl/index.js';
 import { drainedNodes, nextRepair } from '../../../src/shardctrl/membership/member-repair.js';
 import { nextRebuild, rebuildView } from '../../../src/shardctrl/membership/rebuild.js';
@@ -18,7 +18,7 @@ const MAX_CHANGES = 400;
 const CAUSE = 'manual';
 
 class RandomRun {
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #controller: MemoryController;
   readonly #down = new Set<string>();
   readonly #trace: string[] = [];
@@ -26,13 +26,13 @@ class RandomRun {
   /** The first violation and the commands that led to it. */
   fault: string | null = null;
 
-  private constructor(random: SimRandom, controller: MemoryController) {
+  private constructor(random: SeededRandom, controller: MemoryController) {
     this.#random = random;
     this.#controller = controller;
   }
 
   static async begin(seed: number): Promise<RandomRun> {
-    const run = new RandomRun(new SimRandom(seed), await MemoryController.open());
+    const run = new RandomRun(new SeededRandom(seed), await MemoryController.open());
     const random = run.#random;
     const nodes = Array.from({ length: random.int(3, 6) }, () => run.#newNode());
     const replicas = random.chance(0.3) ? 2 : null;

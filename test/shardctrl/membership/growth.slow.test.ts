@@ -4,7 +4,7 @@
  */
 
 import { expect, it } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { draftReshard, groupsOf, nextShardId, toleranceWarnings } from '../../../src/shardctrl/index.js';
 import {
   type Drop,
@@ -27,14 +27,14 @@ const MAX_SHARDS = 5;
 const SCHEMES = ['hosts', 'zones', 'nested', 'nested', 'nested', 'crossed', 'partial'] as const;
 
 class Run {
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #scheme: (typeof SCHEMES)[number];
   /** A domain that is listed several times gets more nodes. */
   readonly #domains: string;
   #cluster!: GrowingCluster;
 
   constructor(seed: number) {
-    this.#random = new SimRandom(seed);
+    this.#random = new SeededRandom(seed);
     this.#scheme = this.#random.pick(SCHEMES);
     this.#domains = this.#random.pick(['ab', 'abc', 'abc', 'aabbc', 'aaabc', 'abcd', 'aaabbcd', 'abcdef']);
   }

@@ -1,7 +1,7 @@
 /** Determinism of the controller state machine under random commands. */
 
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { addDigests, type ControllerCommand, type ControllerResult } from '../../../src/shardctrl/index.js';
 import { expectSingleOwners, MemoryController } from '../support/memory-controller.js';
 import { RandomCommands } from '../support/random-commands.js';
@@ -17,7 +17,7 @@ const KINDS = `balance balance_settings batch_aborted batch_done cancel_batch ch
 
 /** Adds the command kinds that had an effect to `effective`. Returns the final state digest. */
 async function run(seed: number, effective: Set<string>): Promise<string> {
-  const random = new SimRandom(seed);
+  const random = new SeededRandom(seed);
   const steady = await MemoryController.cluster(random.int(3, 5), random.int(1, 3));
   let restarting = await steady.reopened();
   const commands = new RandomCommands(random, steady);

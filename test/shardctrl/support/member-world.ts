@@ -3,7 +3,6 @@
  * is just a Raft configuration. Every configuration change is checked to keep a quorum and never re-add a replica id.
  */
 
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { nextConf } from '../../../src/raft/core/membership/confchange.js';
 import {
   type ConfChange,
@@ -14,6 +13,7 @@ import {
   type ReplicaId,
   term,
 } from '../../../src/raft/index.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import {
   type Capacity,
   type ControllerCommand,
@@ -80,7 +80,7 @@ const ELECTION_MS = 100;
 export class MemberWorld {
   readonly scheduler = new SimScheduler();
   readonly clock = new SimClock(this.scheduler);
-  readonly random = new SimRandom(1);
+  readonly random = new SeededRandom(1);
   readonly controller: MemoryController;
   readonly groups = new Map<GroupId, FakeGroup>();
   readonly calls: string[] = [];

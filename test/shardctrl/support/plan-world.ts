@@ -1,7 +1,7 @@
 /** Runs plan drivers against an in-memory controller and fake shards, in simulated time with scripted faults. */
 
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { GroupId } from '../../../src/raft/index.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import {
   type ChangeCursor,
   type ControllerCommand,
@@ -77,7 +77,7 @@ export class PlanWorld {
   readonly scheduler = new SimScheduler();
   readonly clock = new SimClock(this.scheduler);
   readonly shards = new FakeShards();
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly controller: MemoryController;
   readonly events: string[] = [];
   readonly calls: string[] = [];
@@ -104,7 +104,7 @@ export class PlanWorld {
 
   private constructor(controller: MemoryController, seed: number, settings: Partial<DriverSettings>) {
     this.controller = controller;
-    this.random = new SimRandom(seed);
+    this.random = new SeededRandom(seed);
     this.#settings = settings;
     this.shards.nowMs = () => this.clock.monotonicMs();
     for (const shard of controller.map.shards) this.shards.create(shard.id, shard.slots);

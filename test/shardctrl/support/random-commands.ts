@@ -1,6 +1,6 @@
 /** Generates random controller commands from the current state: mostly valid, some late, duplicate or invalid. */
 
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import {
   type ControllerCommand,
   countSlots,
@@ -19,10 +19,10 @@ const STALE_ID = 7;
 const LAST_SLOT = 16_383;
 
 export class RandomCommands {
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #controller: MemoryController;
 
-  constructor(random: SimRandom, controller: MemoryController) {
+  constructor(random: SeededRandom, controller: MemoryController) {
     this.#random = random;
     this.#controller = controller;
   }

@@ -1,12 +1,12 @@
 /** Serves the Redis protocol on simulated nodes. Everything behind the socket is production code. */
 import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { RespClient } from '../../../src/kv/chaos/support/resp-client.js';
 import type { RedisLink } from '../../../src/kv/chaos/workloads/redis/client.js';
 import type { ClusterNode } from '../../../src/kv/node/index.js';
+import { Connection, type ConnectionServices } from '../../../src/kv/redis/connections/connection.js';
 import { ClientGate } from '../../../src/kv/server/admission/client-gate.js';
-import { Connection, type ConnectionServices } from '../../../src/kv/server/redis/connections/connection.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import type { SimClock, SimScheduler } from '../../support/clock.js';
 import { ProcessGone } from '../../support/process-gone.js';
 import { ROOT_TOKEN } from '../../support/sim-auth.js';
@@ -108,12 +108,12 @@ export function openGate(): ClientGate {
 
 export class RedisListeners {
   readonly #scheduler: SimScheduler;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #failed: (what: string) => void;
   readonly #services = new WeakMap<ClusterNode, ConnectionServices>();
   #lastId = 0;
 
-  constructor(scheduler: SimScheduler, random: SimRandom, failed: (what: string) => void) {
+  constructor(scheduler: SimScheduler, random: SeededRandom, failed: (what: string) => void) {
     this.#scheduler = scheduler;
     this.#random = random;
     this.#failed = failed;

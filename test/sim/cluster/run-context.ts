@@ -1,6 +1,6 @@
 /** The interface through which final checks and scenarios observe and advance a simulation. */
 
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimNetwork } from '../../support/network.js';
 import type { ClusterView } from './cluster-view.js';
@@ -13,7 +13,7 @@ export interface RunContext {
   readonly scheduler: SimScheduler;
   readonly network: SimNetwork;
   /** Fork this stream; do not draw from it directly. */
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   /** Advances time until the condition holds, checking invariants. Returns false on a timeout or a violation. */
   readonly until: (condition: () => boolean, limitMs: number) => Promise<boolean>;
   /** Reports a violation. Only the first one is kept. */

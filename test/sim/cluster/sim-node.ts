@@ -1,11 +1,11 @@
 /** A machine of the simulator. Adds disk and process faults, and reports any error that no fault explains. */
 
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { DrainedWhileDownError } from '../../../src/kv/cluster/peers/decommission.js';
 import type { NodeSetup } from '../../../src/kv/node/index.js';
 import type { JournalSize } from '../../../src/kv/storage/store/index.js';
 import type { GroupId, RaftSettings } from '../../../src/raft/index.js';
 import { LogFullError } from '../../../src/raft/log/index.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import { SimClock, type SimScheduler } from '../../support/clock.js';
 import { type DiskCopy, SimDisk } from '../../support/disk.js';
 import { DurableLog, type PersistedState } from '../../support/durable-log.js';
@@ -27,7 +27,7 @@ export interface SimNodeOptions {
   readonly id: string;
   readonly scheduler: SimScheduler;
   readonly network: SimNetwork;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   readonly bootstrap: Omit<NonNullable<NodeSetup['bootstrap']>, 'nodes'>;
   /** Current peer addresses of the initial members, by id. Read at each start. */
@@ -329,7 +329,7 @@ export class SimNode extends SimMachine {
   }
 
   /** Fails all writes to one engine. The process must exit and then recover from its log. */
-  failEngine(random: SimRandom): void {
+  failEngine(random: SeededRandom): void {
     const open = this.engines.openNames();
     if (!this.up || open.length === 0) return;
     const name = random.pick(open);
@@ -356,7 +356,7 @@ export class SimNode extends SimMachine {
   }
 
   /** Simulates a power cut on a copy of the log, and fails the run if the copy does not recover. */
-  checkPowerCutOnCopy(random: SimRandom): void {
+  checkPowerCutOnCopy(random: SeededRandom): void {
     const violation = this.unreliable ? null : checkPowerCut(this.disk, this.#durable.at(-1)!, random);
     if (violation !== null) this.#options.failed(`after a power cut the log of ${this.id} ${violation}`);
   }
@@ -366,7 +366,7 @@ export class SimNode extends SimMachine {
    * nothing to corrupt.
    */
   corrupt(
-    random: SimRandom,
+    random: SeededRandom,
     where: CorruptionTarget,
     eligible: (row: Buffer) => boolean = () => true,
   ): Corruption | null {
@@ -389,7 +389,7 @@ export class SimNode extends SimMachine {
   }
 
   /** Cuts off, zeroes or deletes the end of the log, and says which. The node must be down. */
-  loseLogEnd(random: SimRandom): string {
+  loseLogEnd(random: SeededRandom): string {
     this.#diskFault = 'corrupt';
     const names = this.disk.list().sort();
     const name = names.at(-1)!;

@@ -3,9 +3,9 @@
  * cluster of its own, because the other invariants hold only as long as no committed entry is lost.
  */
 import type { RecoveryView } from '../../../src/kv/api/index.js';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
 import { decodeCommand, KvStateMachine } from '../../../src/kv/storage/store/index.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import {
   countSlots,
   equalSlots,
@@ -36,7 +36,7 @@ const mapOf = ({ nodes }: SimCluster) => nodes.sort((a, b) => b.maps.epoch - a.m
 
 /** Returns the reports of all attempts to recover. Throws on a violation. */
 export async function runDisaster(seed: number): Promise<readonly RecoveryView[]> {
-  const random = new SimRandom(seed).fork('disaster');
+  const random = new SeededRandom(seed).fork('disaster');
   const [nodes, losses] = random.pick(SHAPES);
   const cluster = await SimCluster.healthy({ nodes, shards: 3, exactSeed: seed });
   const majority = random.shuffle([...cluster.node('n1').maps.membersOf(random.int(1, 2))]).slice(0, 2);
@@ -46,13 +46,13 @@ export async function runDisaster(seed: number): Promise<readonly RecoveryView[]
 
 class Disaster {
   readonly #cluster: SimCluster;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #lost: readonly string[];
   readonly #survivors: readonly string[];
   readonly #ledger: Ledger;
   readonly #reports: RecoveryView[] = [];
 
-  constructor(cluster: SimCluster, random: SimRandom, lost: readonly string[], survivors: readonly string[]) {
+  constructor(cluster: SimCluster, random: SeededRandom, lost: readonly string[], survivors: readonly string[]) {
     this.#cluster = cluster;
     this.#random = random;
     this.#lost = lost;

@@ -3,9 +3,9 @@
  * a burst also add to a shared key, each to its own decimal digit, so that its value shows which of them it has.
  */
 import type { RecoveryView } from '../../../src/kv/api/index.js';
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import { containsSlot, parseSlots, slotOfKey } from '../../../src/shardctrl/index.js';
 import type { SimCluster } from '../../support/sim-cluster.js';
 
@@ -58,7 +58,7 @@ export class Ledger {
   }
 
   /** Runs concurrent transfers that share a key and a home, and therefore commits. */
-  async burst(random: SimRandom): Promise<void> {
+  async burst(random: SeededRandom): Promise<void> {
     const number = this.#transfers.length;
     // `busy` sorts first and is the anchor. Otherwise the credit keys are, which have one hash tag.
     const key = `${random.pick(['busy', 'total', 'total'])}-${number}`;

@@ -3,8 +3,8 @@
  * everything at once would hide bugs that need only a few faults. See docs/design/simulator.md for an overview.
  */
 
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import type { NetworkFaults } from '../../support/network.js';
 import { requestedMethod } from '../../support/transport/rpc-frames.js';
 import { tornPage } from './migration/torn-pages.js';
@@ -209,7 +209,7 @@ const DISTURBS_AUTO_BALANCE: readonly Fault[] = [
 
 /** Draws a non-empty set of faults, adding prerequisites and removing conflicting faults. */
 export function drawFaults(seed: number): Set<Fault> {
-  const random = new SimRandom(seed).fork('faults');
+  const random = new SeededRandom(seed).fork('faults');
   const density = random.between(0.15, 0.5);
   const faults = new Set(FAULTS.filter((fault) => !INDEPENDENT_FAULTS.has(fault) && random.chance(density)));
   // Torn pages excuse digest mismatches, which most seeds should treat as bugs.
@@ -276,7 +276,7 @@ const REPEATED: ReadonlySet<number> = new Set([...REPLAYED, Method.Copy]);
 const isOneOf = (methods: ReadonlySet<number>, method: number | null): boolean =>
   method !== null && methods.has(method);
 
-export function networkFaults(faults: ReadonlySet<Fault>, r: SimRandom): Partial<NetworkFaults> {
+export function networkFaults(faults: ReadonlySet<Fault>, r: SeededRandom): Partial<NetworkFaults> {
   return {
     delayMinMs: 0.1,
     delayMaxMs: faults.has('slow_network') ? r.between(5, 60) : r.between(0.3, 3),

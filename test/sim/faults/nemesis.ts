@@ -3,9 +3,9 @@
  * with timers and cluster events. Labels passed to `fork` must stay as they are, or every seed changes.
  */
 
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { KvCommand, KvResult } from '../../../src/kv/storage/store/index.js';
 import type { GroupId } from '../../../src/raft/index.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import { SLOT_COUNT, type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimNetwork } from '../../support/network.js';
@@ -53,7 +53,7 @@ export interface NemesisOptions {
   readonly network: SimNetwork;
   readonly http: SimHttp;
   readonly nodes: readonly SimNode[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly faults: ReadonlySet<Fault>;
   /** The contended keys, whose slots are the interesting ones to move. */
   readonly keys: readonly string[];
@@ -127,7 +127,7 @@ const PAUSES_MS = [LONG_PAUSE_MS, LONG_PAUSE_MS, 10, 40, SHORT_PAUSE_MS] as cons
 const IMPOSSIBLE_PAUSES_MS = [1] as const;
 
 /** Returns a slot range that contains some of the keys that every list must return. */
-function listedRange(random: SimRandom): string {
+function listedRange(random: SeededRandom): string {
   const first = slotOfKey(Buffer.from(random.pick(FIXED_KEYS)));
   return `${first}-${Math.min(SLOT_COUNT - 1, first + random.int(0, 1_000))}`;
 }
@@ -142,7 +142,7 @@ type PlanResult = { ok: true; value: { id: string } } | { ok: false; error: { co
 
 export class Nemesis {
   readonly #options: NemesisOptions;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #intervalMs: number;
   readonly #moveIntervalMs: number;
   readonly #pausesMs: readonly number[];

@@ -3,7 +3,7 @@
  * because the next crash or map change restarts it.
  */
 
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import { countSlots, formatSlots, normalizeSlots, type ShardMap, shardName } from '../../../src/shardctrl/index.js';
 import { submitAdmin, TIMEOUT_MS } from '../cluster/admin-calls.js';
 import { newestMap } from '../cluster/newest-map.js';
@@ -17,7 +17,7 @@ const ISOLATION_MS = 3_000;
 /** A slower merge finishes after the partition heals. */
 const MERGE_MS = 15_000;
 
-type Operation = (run: RunContext, map: ShardMap, random: SimRandom) => Promise<void>;
+type Operation = (run: RunContext, map: ShardMap, random: SeededRandom) => Promise<void>;
 
 /** Returns false if this run draws no operation. */
 export async function runFinalAdminOperation(run: RunContext): Promise<boolean> {
@@ -44,7 +44,7 @@ async function settles({ cluster, until }: RunContext): Promise<boolean> {
   return true;
 }
 
-function drawOperation(run: RunContext, map: ShardMap, random: SimRandom): Operation | null {
+function drawOperation(run: RunContext, map: ShardMap, random: SeededRandom): Operation | null {
   const { nodes, shards } = map;
   if (failedReplicas(run, map).length > 0) return removeCorruptReplica;
   if (nodes.some(({ id }) => run.cluster.node(id).diskFault !== 'none')) return null;
@@ -66,7 +66,7 @@ const failedReplicas = (
   );
 
 /** Removes a replica that failed to open, as an operator would. Its node must then clean it up. */
-async function removeCorruptReplica(run: RunContext, map: ShardMap, random: SimRandom): Promise<void> {
+async function removeCorruptReplica(run: RunContext, map: ShardMap, random: SeededRandom): Promise<void> {
   const { shard, node } = random.pick(failedReplicas(run, map));
   await removeMember(run, shard, node);
 }
@@ -100,7 +100,7 @@ async function drainTwo(run: RunContext, { nodes, shards }: ShardMap): Promise<v
  * Moves one slot of every shard, including the destination's own, to one shard. Sometimes then merges all shards by key
  * count, although most slots are empty.
  */
-async function mergeSlots(run: RunContext, { shards }: ShardMap, random: SimRandom): Promise<void> {
+async function mergeSlots(run: RunContext, { shards }: ShardMap, random: SeededRandom): Promise<void> {
   const owners = shards.filter(({ slots }) => slots.length > 0);
   const slots = formatSlots(normalizeSlots(owners.map(({ slots: [range] }) => [range![0], range![0]])));
   const to = shardName(random.pick(owners).id);
@@ -115,7 +115,7 @@ async function mergeSlots(run: RunContext, { shards }: ShardMap, random: SimRand
  * Isolates a node as it learns of its removal from a shard, so that it cannot confirm it. It must keep retrying without
  * a newer map, and cope with the shard being retired in the meantime.
  */
-async function removeAndIsolate(run: RunContext, { shards }: ShardMap, random: SimRandom): Promise<void> {
+async function removeAndIsolate(run: RunContext, { shards }: ShardMap, random: SeededRandom): Promise<void> {
   const { cluster, network, until } = run;
   const shard = shards.at(-1)!;
   const { node } = random.pick(shard.members);

@@ -3,7 +3,7 @@
  * each shard have a TTL, and must expire on every replica without further traffic.
  */
 import type { KvOutcome } from '../../../src/kv/api/index.js';
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import { containsSlot, type ShardMap, shardName, slotOfKey } from '../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimHttp } from '../../support/sim-http.js';
@@ -13,7 +13,7 @@ import type { SimNode } from '../cluster/sim-node.js';
 export interface FinalRequestsOptions {
   readonly scheduler: SimScheduler;
   readonly http: Pick<SimHttp, 'client'>;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   /** The nodes that are required to serve. */
   readonly nodes: readonly SimNode[];
   readonly shards: ShardMap['shards'];

@@ -1,5 +1,5 @@
 /** Checks that shards apply entries and serve reads without a synchronous read from the engine. */
-import { LocalExecutor } from '../../../src/kv/cluster/replica/local-executor.js';
+import { LocalExecutor } from '../../../src/kv/cluster/executor/local-executor.js';
 import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import { SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { beforeCall, type Spy, spyOn, withSpies } from '../common/spy.js';

@@ -188,7 +188,7 @@ export const REGRESSIONS: readonly TestedMutant[] = [
   {
     name: 'time-set-back',
     property: 'cluster time keeps advancing when the wall clocks are set back',
-    file: 'src/kv/cluster/map/cluster-clock.ts',
+    file: 'src/kv/cluster/time/cluster-clock.ts',
     find: 'this.#samples.clear();',
     replace: 'this.#samples.clear(); this.#baseMs += Math.min(0, jumpMs);',
     test: ['test/kv/cluster/map/clocks.test.ts', 'follows a lasting jump only for dates'],
@@ -196,7 +196,7 @@ export const REGRESSIONS: readonly TestedMutant[] = [
   {
     name: 'delayed-clock-sample',
     property: 'a clock sample with a long round trip is ignored',
-    file: 'src/kv/cluster/map/cluster-clock.ts',
+    file: 'src/kv/cluster/time/cluster-clock.ts',
     find: 'roundTripMs > MAX_ROUND_TRIP_MS',
     replace: 'false',
     test: ['test/kv/cluster/map/clocks.test.ts', 'their round trip is too long'],
@@ -204,7 +204,7 @@ export const REGRESSIONS: readonly TestedMutant[] = [
   {
     name: 'ttl-from-old-time',
     property: 'a leader without clock samples defers writes with a TTL',
-    file: 'src/kv/cluster/map/proposal-clock.ts',
+    file: 'src/kv/cluster/time/proposal-clock.ts',
     find: 'return expires ||',
     replace: 'return',
     test: ['test/kv/cluster/map/clocks.test.ts', 'TTL and idempotent writes until synced'],
@@ -212,7 +212,7 @@ export const REGRESSIONS: readonly TestedMutant[] = [
   {
     name: 'ttl-from-contested-estimate',
     property: 'a TTL is not timestamped with an estimate that a peer may overrule',
-    file: 'src/kv/cluster/map/cluster-clock.ts',
+    file: 'src/kv/cluster/time/cluster-clock.ts',
     find: '!this.#isContested()',
     replace: 'true',
     test: ['test/kv/cluster/map/clocks.test.ts', 'is not synced on its own estimate'],

@@ -53,7 +53,7 @@ export const SHARED_COMMIT_MUTANTS: readonly TestedMutant[] = [
   {
     name: 'member-waits-until-deadline',
     property: 'a wait for locks ends as not applied',
-    file: 'src/kv/cluster/replica/lock-queue.ts',
+    file: 'src/kv/cluster/executor/lock-queue.ts',
     find: 'remainingMs - Math.min(RESPONSE_MS, remainingMs / 4)',
     replace: 'remainingMs + RESPONSE_MS',
     test: ['test/integration/txn/sharing.slow.test.ts', 'ends a wait for a lock'],

@@ -191,7 +191,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'child-founded-empty',
     property: 'a shard that is split off starts only from a checkpoint or a snapshot',
-    file: 'src/kv/cluster/replica/replica-reconciler.ts',
+    file: 'src/kv/cluster/membership/replica-reconciler.ts',
     find: '|| !hasInitialMembers',
     replace: '',
     faults: ['splits'],
@@ -202,7 +202,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'stop-not-announced',
     property: 'two nodes that stop together do not count on each other',
-    file: 'src/kv/cluster/replica/stop-guard.ts',
+    file: 'src/kv/cluster/membership/stop-guard.ts',
     find: 'liveness.markStopping();',
     replace: '',
     caughtBy: 'has no majority',
@@ -368,7 +368,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'read-ignores-lock',
     property: 'multi-key histories are strictly serializable',
-    file: 'src/kv/cluster/replica/local-executor.ts',
+    file: 'src/kv/cluster/executor/local-executor.ts',
     find: 'maxStalenessMs === null ? this.#whenUnlocked',
     replace: 'sessionIndex !== null ? this.#whenUnlocked',
     caughtBy: 'dependency cycle',
@@ -491,7 +491,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'late-write-proposed',
     property: 'a write is not proposed after its timeout',
-    file: 'src/kv/cluster/replica/proposer.ts',
+    file: 'src/kv/cluster/executor/proposer.ts',
     find: 'clock.monotonicMs() >= deadlineMs',
     replace: 'false',
     caughtBy: 'a late ',
@@ -639,7 +639,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'batch-results-swapped',
     property: 'each write of a batch gets its own result',
-    file: 'src/kv/cluster/replica/joined-writes.ts',
+    file: 'src/kv/cluster/executor/joined-writes.ts',
     find: '? result.results :',
     replace: '? result.results.toReversed() :',
     seed: 3,
@@ -1049,7 +1049,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'list-ignores-locks',
     property: 'a list sees every acknowledged transaction',
-    file: 'src/kv/data/routing/page-reader.ts',
+    file: 'src/kv/data/list/page-reader.ts',
     find: 'staleMs === null ? await awaitRangeUnlock',
     replace: 'list.sessionIndex !== undefined ? await awaitRangeUnlock',
     caughtBy: 'dependency cycle',
@@ -1206,7 +1206,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'list-not-confirmed',
     property: "every list page of a bank's accounts adds up",
-    file: 'src/kv/data/routing/list-service.ts',
+    file: 'src/kv/data/list/list-service.ts',
     find: 'isAtomic ? await this.#confirm(coverage, page) : []',
     replace: '[]',
     caughtBy: 'in a list, the balances',
@@ -1217,7 +1217,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'list-not-serializable',
     property: 'lists are part of the strictly serializable history',
-    file: 'src/kv/data/routing/list-service.ts',
+    file: 'src/kv/data/list/list-service.ts',
     find: 'isAtomic ? await this.#confirm',
     // Spares the lists of the other workloads, whose checks would fail first.
     replace: "isAtomic && !request.start.includes('multi-key') ? await this.#confirm",
@@ -1229,7 +1229,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'redis-select-fails-with-shard',
     property: 'SELECT does not fail with the command before it',
-    file: 'src/kv/server/redis/connections/session.ts',
+    file: 'src/kv/redis/connections/session.ts',
     find: '} else if (command.control !== undefined) {',
     replace: `} else if (command.name === 'select' && this.#pending.at(-1)?.step) {
       const step = { ...stepOf(this.database, [call], null), names: this.#pending.at(-1).step.names };
@@ -1243,7 +1243,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'redis-select-lost-with-block',
     property: 'a SELECT takes effect even if an outage fails its block',
-    file: 'src/kv/server/redis/connections/session.ts',
+    file: 'src/kv/redis/connections/session.ts',
     find: 'isTransient(result!.reply) ? database : result!.database',
     replace: 'result!.database',
     caughtBy: 'redis: ',
@@ -1265,7 +1265,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'redis-unsafe-tryagain',
     property: 'a pipeline that begins with TRYAGAIN is safe to resend',
-    file: 'src/kv/server/redis/connections/retry-guard.ts',
+    file: 'src/kv/redis/connections/retry-guard.ts',
     find: "isRetryable && resending === 'unsafe'",
     replace: 'false',
     caughtBy: 'applies a write twice',
@@ -1276,7 +1276,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'redis-timeout-per-batch',
     property: 'the commands of a pipeline share one timeout',
-    file: 'src/kv/server/redis/connections/wait-budget.ts',
+    file: 'src/kv/redis/connections/wait-budget.ts',
     find: 'this.#isUntouched ? REQUEST_TIMEOUT_MS : this.#limit(steps, startMs)',
     replace: 'REQUEST_TIMEOUT_MS',
     caughtBy: 'late reply',
@@ -1298,7 +1298,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'confirmation-ignores-locks',
     property: 'a snapshot shows all of a transaction or nothing',
-    file: 'src/kv/data/snapshot/snapshot-service.ts',
+    file: 'src/kv/data/snapshot-reads/snapshot-service.ts',
     find: "hasLocks(machine, matches) ? 'locked' : null",
     replace: 'null',
     caughtBy: 'the balances',
@@ -1309,7 +1309,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'confirmation-ignores-writes',
     property: 'a snapshot is repeated if one of its keys has changed',
-    file: 'src/kv/data/snapshot/snapshot-service.ts',
+    file: 'src/kv/data/snapshot-reads/snapshot-service.ts',
     find: "machine.recent.find('written', index, matches, slots)",
     replace: "machine.recent.find('written', index, () => false, slots)",
     caughtBy: 'the balances',
@@ -1322,7 +1322,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'slow-leader-stays',
     property: 'a slow leader gives way',
-    file: 'src/kv/cluster/replica/transfer-leaderships.ts',
+    file: 'src/kv/cluster/membership/transfer-leaderships.ts',
     find: 'health.reportedProblemsOf(self)',
     replace: 'health.problemsOf(self)',
     caughtBy: 'did not give way',

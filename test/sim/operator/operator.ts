@@ -3,8 +3,8 @@
  * stuck. See "Operator commands" in docs/design/simulator.md.
  */
 import type { ClusterView, PlanView, Result } from '../../../src/kv/api/index.js';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { ClusterNode } from '../../../src/kv/node/index.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import {
   hasMajority,
   isFormed,
@@ -37,7 +37,7 @@ export type Coverage = Record<string, number>;
 
 /** Throws on a violation, with the commands that led to it. */
 export async function runOperator(seed: number): Promise<Coverage> {
-  const random = new SimRandom(seed).fork('operator');
+  const random = new SeededRandom(seed).fork('operator');
   const cluster = await SimCluster.healthy({ nodes: random.int(3, 5), shards: random.int(1, 4), exactSeed: seed });
   const operator = new Operator(cluster, random);
   try {
@@ -52,7 +52,7 @@ class Operator {
   readonly log: string[] = [];
   readonly coverage: Coverage = {};
   readonly #cluster: SimCluster;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   /** The acknowledged values. */
   readonly #values = new Map<string, string>();
   /** The nodes that were accepted for a drain, and since which nothing has happened that could block it. */
@@ -60,7 +60,7 @@ class Operator {
   #map: ShardMap;
   #lastFaultMs = Number.NEGATIVE_INFINITY;
 
-  constructor(cluster: SimCluster, random: SimRandom) {
+  constructor(cluster: SimCluster, random: SeededRandom) {
     this.#cluster = cluster;
     this.#random = random;
     this.#map = cluster.controller().map()!;

@@ -1,7 +1,7 @@
 /** Draws a seed's cluster configuration: the numbers of nodes, shards and replicas, and the Raft limits. */
 
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { RaftSettings } from '../../../src/raft/index.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import { addressOf } from '../../support/sim-machine.js';
 import type { SimNodeOptions } from '../cluster/sim-node.js';
 import { MAX_CLOCK_DRIFT } from '../common/constants.js';
@@ -23,7 +23,7 @@ export interface ClusterShape {
 }
 
 /** Do not reorder the draws from the `shape` stream: that would change every seed. */
-export function drawShape(seed: SimRandom, faults: Faults): ClusterShape {
+export function drawShape(seed: SeededRandom, faults: Faults): ClusterShape {
   const random = seed.fork('shape');
   const drawn = random.pick([3, 3, 3, 3, 4, 5]);
   const count = beginsWithTwo(seed, faults) ? 2 : drawn;
@@ -55,7 +55,7 @@ export function drawShape(seed: SimRandom, faults: Faults): ClusterShape {
   return { nodes, raft };
 }
 
-function drawSettings(seed: SimRandom, random: SimRandom, faults: Faults): RaftSettings {
+function drawSettings(seed: SeededRandom, random: SeededRandom, faults: Faults): RaftSettings {
   const racing = faults.has('snapshot_race');
   // Short logs make an isolated leader with pending writes need a snapshot when it returns.
   const shortLogs = faults.has('message_drop') && seed.fork('short logs').chance(0.7);
@@ -77,18 +77,18 @@ function drawSettings(seed: SimRandom, random: SimRandom, faults: Faults): RaftS
 }
 
 /** null means one per node, up to three. */
-function drawReplicas(nodes: number, random: SimRandom): number | null {
+function drawReplicas(nodes: number, random: SeededRandom): number | null {
   const drawn = nodes === 5 && random.chance(0.5) ? 5 : random.chance(0.05) ? 2 : 3;
   return nodes === 2 ? null : drawn;
 }
 
 /** A two-node cluster gains third replicas when nodes join. It cannot survive the loss of a disk. */
-function beginsWithTwo(seed: SimRandom, faults: Faults): boolean {
+function beginsWithTwo(seed: SeededRandom, faults: Faults): boolean {
   return faults.has('membership') && !faults.has('membership_disk_loss') && seed.fork('two').chance(0.3);
 }
 
 /** Draws the log compaction threshold. It is small in half of the runs, so that snapshots are sent. */
-function logBytes(random: SimRandom, faults: Faults, shortLogs: boolean): number {
+function logBytes(random: SeededRandom, faults: Faults, shortLogs: boolean): number {
   // A snapshot race needs the log to be compacted while a follower is only a second behind.
   if (faults.has('snapshot_race')) return random.int(100, 500);
   const small = random.chance(0.5);

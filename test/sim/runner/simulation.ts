@@ -6,7 +6,7 @@
 import { HistoryRecorder } from '../../../src/kv/chaos/checker/history.js';
 import { checkLinearizable } from '../../../src/kv/chaos/checker/linearizability.js';
 import { registerModel } from '../../../src/kv/chaos/checker/register-model.js';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { SimScheduler } from '../../support/clock.js';
 import { SimNetwork } from '../../support/network.js';
 import { ProcessGone } from '../../support/process-gone.js';
@@ -94,7 +94,7 @@ const STOPPED = 'stopped';
 
 export class Simulation {
   readonly #options: SimulationOptions;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #scheduler = new SimScheduler();
   readonly #trace: Trace;
   readonly #network: SimNetwork;
@@ -111,7 +111,7 @@ export class Simulation {
 
   constructor(options: SimulationOptions) {
     this.#options = options;
-    this.#random = new SimRandom(options.seed);
+    this.#random = new SeededRandom(options.seed);
     this.#trace = new Trace(this.#scheduler, options.keepTrace);
     this.#network = new SimNetwork(this.#scheduler, this.#random);
     this.#faults = drawFaults(options.seed);

@@ -2,7 +2,7 @@
  * A scenario is a scripted sequence of faults that random injection produces too rarely. Scenarios run at the end of a
  * seed, so they do not affect its earlier phases.
  */
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import type { RunContext } from '../cluster/run-context.js';
 import type { Trace } from '../common/trace.js';
@@ -21,5 +21,5 @@ export interface Scenario {
    * Starts on a settled cluster, with all invariants active. Returns immediately if the cluster is unsuitable. Must
    * undo its faults before returning, except that stopped nodes are restarted for it.
    */
-  readonly play: (context: ScenarioContext, random: SimRandom) => Promise<void>;
+  readonly play: (context: ScenarioContext, random: SeededRandom) => Promise<void>;
 }

@@ -1,8 +1,8 @@
 /** Takes backups during transfers throughout a run, and several after the faults, which must succeed. */
 
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import { BackupError } from '../../../src/kv/tools/backup/archive/target.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import type { SimScheduler } from '../../support/clock.js';
 import { collectBackup } from '../../support/collect-backup.js';
 import type { SimHttp } from '../../support/sim-http.js';
@@ -14,7 +14,7 @@ export interface BackupsOptions {
   readonly scheduler: SimScheduler;
   readonly http: SimHttp;
   readonly nodes: readonly { readonly id: string }[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly committed: CommittedChanges;
   readonly trace: Pick<Trace, 'add'>;
   readonly failed: (what: string) => void;
@@ -38,7 +38,7 @@ export const TOGETHER_PROBABILITY = 0.3;
 export async function transferTogether(
   client: QuorateClient,
   accounts: readonly string[],
-  random: SimRandom,
+  random: SeededRandom,
 ): Promise<void> {
   const [from, to] = random.shuffle(accounts) as [string, string];
   const transfers = [1, 2, 4, 8].map((amount) => client.txn().incr(from, -amount).incr(to, amount).commit());

@@ -1,6 +1,5 @@
 /** Runs the transaction, range, log, lock and lease workloads from `src/kv/chaos/workloads` on simulated time. */
 
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { bank, bankChecker } from '../../../src/kv/chaos/workloads/bank.js';
 import { busyKey, busyKeyChecker } from '../../../src/kv/chaos/workloads/busy-key/workload.js';
 import {
@@ -19,6 +18,7 @@ import { multiKey, multiKeyChecker } from '../../../src/kv/chaos/workloads/multi
 import { phantoms, phantomsChecker } from '../../../src/kv/chaos/workloads/phantoms/workload.js';
 import type { WorkloadRun } from '../../../src/kv/chaos/workloads/workload.js';
 import type { QuorateClient } from '../../../src/kv/client/index.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import { type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import { keysIn } from '../../kv/storage/store/support/moves.js';
 import type { SimScheduler } from '../../support/clock.js';
@@ -47,7 +47,7 @@ interface Options {
   readonly scheduler: SimScheduler;
   readonly http: SimHttp;
   readonly servingEndpoints: () => readonly string[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   readonly earlyMs: () => number;
   readonly failed: (what: string) => void;
@@ -148,7 +148,7 @@ export class ChaosWorkloads {
   }
 
   /** The costlier workloads take turns to join a burst. Most ranges of the phantom workload include all slots. */
-  async #extraStep(number: number, slots: SlotRanges, client: QuorateClient, random: SimRandom): Promise<void> {
+  async #extraStep(number: number, slots: SlotRanges, client: QuorateClient, random: SeededRandom): Promise<void> {
     if (number % 3 === 1)
       await this.#addBusyKey(`moving-busy-key-${number}`, slots).step(client, random.fork('busy key'));
     if (number % 6 === 2) await this.#phantoms.step(client, random.fork('phantoms'));

@@ -7,8 +7,8 @@
  * bounded increments compete for a quota.
  */
 import type { BatchOp, Op, OpResult } from '../../../src/kv/api/index.js';
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { HttpResponse } from '../../../src/kv/client/index.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import { CounterLedger } from '../invariants/idempotency/counter-ledger.js';
@@ -18,7 +18,7 @@ interface CountersOptions {
   readonly scheduler: SimScheduler;
   readonly http: SimHttp;
   readonly endpoints: readonly string[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly failed: (what: string) => void;
 }
 

@@ -1,9 +1,9 @@
 /** Runs the Redis workload from `src/kv/chaos/workloads` on simulated nodes. */
 
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { Checker } from '../../../src/kv/chaos/workloads/calls.js';
 import { redisChecker } from '../../../src/kv/chaos/workloads/redis/checker.js';
 import { RedisWorkload } from '../../../src/kv/chaos/workloads/redis/workload.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 import { RedisListeners } from '../cluster/redis-listeners.js';
@@ -17,7 +17,7 @@ const LATE_MS = 1_500;
 interface Options {
   readonly scheduler: SimScheduler;
   readonly cluster: ClusterView;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   readonly fail: (what: string) => void;
 }

@@ -4,8 +4,8 @@
  * from before the revocation is imported.
  */
 
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { type NewTokenView, QuorateError } from '../../../src/kv/client/index.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import type { SimClock, SimScheduler } from '../../support/clock.js';
 import { authSettings } from '../../support/sim-auth.js';
 import type { SimHttp } from '../../support/sim-http.js';
@@ -22,7 +22,7 @@ interface Options {
   readonly scheduler: SimScheduler;
   readonly http: SimHttp;
   readonly nodes: readonly SimNode[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly failed: (what: string) => void;
 }
 

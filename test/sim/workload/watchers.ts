@@ -1,6 +1,6 @@
 /** Watches keys and prefixes throughout a run. Watchers disconnect at random events and resume on other nodes. */
 
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import { parseEvents, type ReceivedEvent } from '../../support/watch-events.js';
@@ -11,7 +11,7 @@ interface WatcherOptions {
   readonly scheduler: SimScheduler;
   readonly http: SimHttp;
   readonly nodes: readonly { readonly id: string }[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly committed: CommittedChanges;
   readonly trace: Trace;
   readonly failed: (what: string) => void;

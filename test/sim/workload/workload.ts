@@ -4,9 +4,9 @@
  */
 
 import type { Answer, Condition, HistoryRecorder, Invocation } from '../../../src/kv/chaos/checker/history.js';
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { REJECTIONS } from '../../../src/kv/chaos/workloads/calls.js';
 import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
+import type { SeededRandom } from '../../../src/seeded-random.js';
 import { containsSlot, type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimHttp } from '../../support/sim-http.js';
@@ -22,7 +22,7 @@ export interface WorkloadOptions {
   readonly endpoints: readonly string[];
   /** The current members, which may include none of the initial ones. */
   readonly servingEndpoints: () => readonly string[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly history: HistoryRecorder;
   readonly trace: Trace;
   /** How early a key may expire, given this run's clock faults. */
@@ -95,7 +95,7 @@ export class Workload {
   #listedValue = 0;
   readonly stats: WorkloadStats = { ok: 0, rejected: 0, unknown: 0, lists: 0, stale: 0, expired: 0, redisWrites: 0 };
   readonly #options: WorkloadOptions;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #clients: QuorateClient[] = [];
   /** Keys that clients contend for. */
   readonly contended: readonly string[];
@@ -105,7 +105,7 @@ export class Workload {
   readonly #written = new Map<string, Set<string>>();
   readonly #acknowledged = new AcknowledgedRevisions();
   readonly #bursts: boolean;
-  readonly #targeted: SimRandom;
+  readonly #targeted: SeededRandom;
   /** The last acknowledged revision of each key. */
   readonly #newest = new Map<string, string>();
   readonly #targetedClients: readonly QuorateClient[];
@@ -148,7 +148,7 @@ export class Workload {
     );
   }
 
-  #clientOf(random: SimRandom, endpoints: readonly string[], timeoutMs: number, direct: boolean): QuorateClient {
+  #clientOf(random: SeededRandom, endpoints: readonly string[], timeoutMs: number, direct: boolean): QuorateClient {
     const client = this.#options.http.client({ endpoints, timeoutMs, direct, random });
     this.#clients.push(client);
     return client;
@@ -212,12 +212,12 @@ export class Workload {
     for (const client of this.#clients) client.close();
   }
 
-  #pause(random: SimRandom, meanMs: number): Promise<void> {
+  #pause(random: SeededRandom, meanMs: number): Promise<void> {
     return new Promise((resolve) => this.#options.scheduler.after(random.between(0, 2 * meanMs), resolve));
   }
 
   /** Waits between operations. Returns false once stopped, since the final checks need an idle cluster. */
-  async #runningAfter(random: SimRandom, meanMs: number): Promise<boolean> {
+  async #runningAfter(random: SeededRandom, meanMs: number): Promise<boolean> {
     await this.#pause(random, meanMs);
     return this.#running;
   }
@@ -636,7 +636,7 @@ export class Workload {
     }
   }
 
-  async #listOnce(client: QuorateClient, random: SimRandom): Promise<void> {
+  async #listOnce(client: QuorateClient, random: SeededRandom): Promise<void> {
     this.#open++;
     try {
       const found = new Map<string, number>();
@@ -670,7 +670,7 @@ export class Workload {
   }
 
   /** Overwrites a key without a TTL just as it expires. The pending expiry must not delete the new value. */
-  async #rewriteAtExpiry(client: QuorateClient, random: SimRandom, key: string, dueMs: number): Promise<void> {
+  async #rewriteAtExpiry(client: QuorateClient, random: SeededRandom, key: string, dueMs: number): Promise<void> {
     const { scheduler, failed } = this.#options;
     const waitMs = Math.max(0, dueMs - scheduler.nowMs + random.between(-200, 200));
     await new Promise<void>((resolve) => scheduler.after(waitMs, resolve));
@@ -691,7 +691,7 @@ export class Workload {
   /** Checks that conditions treat an expired key as absent, even if it is not deleted yet. */
   async #checkConditionsOnExpired(
     client: QuorateClient,
-    random: SimRandom,
+    random: SeededRandom,
     key: string,
     revision: string,
   ): Promise<void> {

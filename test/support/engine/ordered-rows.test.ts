@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { SeededRandom } from '../../../src/seeded-random.js';
 import { OrderedRows } from './ordered-rows.js';
 
 describe('OrderedRows', () => {
@@ -9,7 +9,7 @@ describe('OrderedRows', () => {
     for (let n = 0; n < 400; n++) rows.put(key(n * 1000), Buffer.from('old'));
     for (let n = 0; n < 100; n++) rows.delete(key(n * 1000));
     // Insert below the first child's bound, shuffled so that it splits in the middle.
-    const random = new SimRandom(1);
+    const random = new SeededRandom(1);
     const fresh = random.shuffle(Array.from({ length: 300 }, (_, i) => i * 100 + 1));
     for (const n of fresh) rows.put(key(n), Buffer.from('new'));
     const seen: string[] = [];

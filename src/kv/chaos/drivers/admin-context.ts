@@ -1,9 +1,9 @@
 /** Dependencies and helpers shared by membership operations. */
 
+import type { SeededRandom } from '../../../seeded-random.js';
 import type { ClusterMonitor } from '../monitor/cluster-monitor.js';
 import type { Journal } from '../monitor/journal.js';
 import { type AdminCall, callAdmin, type Outcome } from '../support/admin-call.js';
-import type { SimRandom } from '../support/random.js';
 
 export interface AdminContext {
   /** Endpoints of the current nodes, including ones that are joining or leaving. */
@@ -14,7 +14,11 @@ export interface AdminContext {
 }
 
 /** Calls a random node and reports an unexpected response. */
-export async function callRandomNode<T>(ports: AdminContext, random: SimRandom, call: AdminCall): Promise<Outcome<T>> {
+export async function callRandomNode<T>(
+  ports: AdminContext,
+  random: SeededRandom,
+  call: AdminCall,
+): Promise<Outcome<T>> {
   const outcome = await callAdmin<T>(random.pick(ports.endpoints()), call);
   if (outcome.kind === 'unexpected') ports.reportViolation(outcome.reason);
   return outcome;

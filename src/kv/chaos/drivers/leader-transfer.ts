@@ -1,12 +1,12 @@
 /** Transfers a random shard's leadership. The API has no equivalent for the controller. */
 
+import type { SeededRandom } from '../../../seeded-random.js';
 import type { ClusterView, LeaderView } from '../../client/index.js';
-import type { SimRandom } from '../support/random.js';
 import { type AdminContext, callRandomNode, describeFailure } from './admin-context.js';
 import { votersOf } from './node-replacement.js';
 
 /** Does nothing if no shard has another voter. */
-export async function transferLeader(ports: AdminContext, random: SimRandom): Promise<void> {
+export async function transferLeader(ports: AdminContext, random: SeededRandom): Promise<void> {
   const { monitor, journal, reportViolation } = ports;
   const drawn = drawTransfer(monitor.view, random);
   if (drawn === null) return;
@@ -26,7 +26,7 @@ export async function transferLeader(ports: AdminContext, random: SimRandom): Pr
 
 function drawTransfer(
   view: ClusterView | null,
-  random: SimRandom,
+  random: SeededRandom,
 ): { readonly shard: string; readonly to: string } | null {
   const choices = (view?.shards ?? []).flatMap((shard) => {
     const others = votersOf(shard).filter((node) => node !== shard.leader);

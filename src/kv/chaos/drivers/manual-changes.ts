@@ -3,9 +3,9 @@
  * replication factor.
  */
 
+import type { SeededRandom } from '../../../seeded-random.js';
 import type { MembersView } from '../../client/index.js';
 import type { FaultSpan } from '../monitor/journal.js';
-import type { SimRandom } from '../support/random.js';
 import { type AdminContext, callRandomNode } from './admin-context.js';
 
 /** Prefix of `waits_for` during a manual change. */
@@ -46,7 +46,7 @@ export class ManualChanges {
   }
 
   /** Starts a change on a random shard that has none pending. */
-  async begin(random: SimRandom, bounds: ChangeBounds): Promise<void> {
+  async begin(random: SeededRandom, bounds: ChangeBounds): Promise<void> {
     const shards = (this.#ports.monitor.view?.shards ?? []).filter(({ id }) => !this.#pending.has(id));
     if (shards.length === 0) return;
     const shard = random.pick(shards).id;
@@ -56,7 +56,7 @@ export class ManualChanges {
   }
 
   /** Unblocks a drain by removing `node` from shards with more members than there will be nodes. */
-  async unblockDrain(random: SimRandom, node: string, nodeCount: number): Promise<void> {
+  async unblockDrain(random: SeededRandom, node: string, nodeCount: number): Promise<void> {
     for (const { id: shard, members } of this.#ports.monitor.view?.shards ?? []) {
       if (this.#pending.has(shard) || !members.some((member) => member.node === node)) continue;
       const settled = await this.#settledMembers(random, shard);
@@ -66,13 +66,13 @@ export class ManualChanges {
   }
 
   /** Null if the request fails or a change is pending. */
-  async #settledMembers(random: SimRandom, shard: string): Promise<readonly string[] | null> {
+  async #settledMembers(random: SeededRandom, shard: string): Promise<readonly string[] | null> {
     const path = `/v1/admin/shards/${shard}/members`;
     const seen = await callRandomNode<MembersView>(this.#ports, random, { method: 'GET', path });
     return seen.kind === 'ok' && seen.value.waits_for === null ? seen.value.members : null;
   }
 
-  async #submit(random: SimRandom, shard: string, change: Change): Promise<void> {
+  async #submit(random: SeededRandom, shard: string, change: Change): Promise<void> {
     const { journal } = this.#ports;
     const description = `${shard}: ${describe(change)}`;
     const path = `/v1/admin/shards/${shard}/members`;
@@ -86,7 +86,7 @@ export class ManualChanges {
   }
 
   /** Polls each pending change once. */
-  async poll(random: SimRandom): Promise<void> {
+  async poll(random: SeededRandom): Promise<void> {
     for (const change of [...this.#pending.values()]) {
       const path = `/v1/admin/shards/${change.shard}/members`;
       const seen = await callRandomNode<MembersView>(this.#ports, random, { method: 'GET', path });
@@ -110,7 +110,7 @@ function changeResult({ add, remove }: Change, { members, waits_for }: MembersVi
 }
 
 /** Picks a random valid change; null if there is none. */
-function drawChange(members: readonly string[], bounds: ChangeBounds, random: SimRandom): Change | null {
+function drawChange(members: readonly string[], bounds: ChangeBounds, random: SeededRandom): Change | null {
   const { eligible, replicas, preferred } = bounds;
   const others = eligible.filter((node) => !members.includes(node));
   const kinds: ('add' | 'replace' | 'remove')[] = [];

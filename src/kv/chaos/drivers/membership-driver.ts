@@ -5,10 +5,10 @@
  * There is no deadline under faults; pending operations must finish in the recovery phase.
  */
 
+import type { SeededRandom } from '../../../seeded-random.js';
 import type { ClusterView } from '../../client/index.js';
 import type { ClusterMonitor } from '../monitor/cluster-monitor.js';
 import type { FaultSpan, Journal } from '../monitor/journal.js';
-import type { SimRandom } from '../support/random.js';
 import { sleep } from '../support/sleep.js';
 import type { Testbed } from '../testbed/testbed.js';
 import { type AdminContext, callRandomNode, describeFailure } from './admin-context.js';
@@ -35,7 +35,7 @@ export interface MembershipDriverOptions {
   readonly testbed: Testbed;
   readonly monitor: ClusterMonitor;
   readonly journal: Journal;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly signal: AbortSignal;
   readonly replicas: number;
   readonly reportViolation: AdminContext['reportViolation'];
@@ -129,12 +129,12 @@ export class MembershipDriver implements BackgroundDriver {
   }
 
   /** A stream per round keeps its choices independent of earlier rounds. */
-  #nextRandom(): SimRandom {
+  #nextRandom(): SeededRandom {
     return this.#options.random.fork(`members-${++this.#rounds}`);
   }
 
   /** Performs the next step and returns the delay in ms before the following one. */
-  async #advance(random: SimRandom, mayStart: boolean): Promise<number> {
+  async #advance(random: SeededRandom, mayStart: boolean): Promise<number> {
     await this.#changes.poll(random.fork('follow'));
     const step = nextStep(this.#state(), mayStart);
     await this.#execute(step, random.fork('step'));
@@ -154,7 +154,7 @@ export class MembershipDriver implements BackgroundDriver {
     };
   }
 
-  async #execute(step: Step, random: SimRandom): Promise<void> {
+  async #execute(step: Step, random: SeededRandom): Promise<void> {
     switch (step.kind) {
       case 'wait':
         if (this.#pendingJoin !== null && random.chance(ADD_BY_API_PROBABILITY))
@@ -179,7 +179,7 @@ export class MembershipDriver implements BackgroundDriver {
     this.#pendingJoin = { id, peer, span: journal.begin('members:join', `${id} joins`, 'members') };
   }
 
-  async #addByApi({ id, peer }: PendingJoin, random: SimRandom): Promise<void> {
+  async #addByApi({ id, peer }: PendingJoin, random: SeededRandom): Promise<void> {
     const { monitor, journal } = this.#options;
     if (isMember(monitor.view, id)) return;
     const call = { method: 'POST', path: '/v1/admin/nodes', body: { peer } } as const;
@@ -202,7 +202,7 @@ export class MembershipDriver implements BackgroundDriver {
     this.#pendingDrain = { id, span: journal.begin('members:drain', `${id} drained`, 'members'), acknowledged: false };
   }
 
-  async #drain(id: string, random: SimRandom): Promise<void> {
+  async #drain(id: string, random: SeededRandom): Promise<void> {
     const { testbed, journal } = this.#options;
     // A fault may restart the drained node, which must not make it join again.
     const call = { method: 'DELETE', path: `/v1/admin/nodes/${id}?permanent=true` } as const;
@@ -220,7 +220,7 @@ export class MembershipDriver implements BackgroundDriver {
     journal.noteSilently(`drain of ${id} not started: ${describeFailure(outcome)}`);
   }
 
-  async #removeNode(id: string, random: SimRandom): Promise<void> {
+  async #removeNode(id: string, random: SeededRandom): Promise<void> {
     const { testbed, journal } = this.#options;
     await sleep(random.between(0, MAX_LINGER_MS));
     await testbed.removeNode(id);
@@ -229,7 +229,7 @@ export class MembershipDriver implements BackgroundDriver {
     this.#pendingDrain = null;
   }
 
-  async #manualOperation(random: SimRandom): Promise<void> {
+  async #manualOperation(random: SeededRandom): Promise<void> {
     const { journal, replicas } = this.#options;
     if (random.chance(TRANSFER_PROBABILITY)) await transferLeader(this.#ports, random.fork('transfer'));
     else {

@@ -1,9 +1,10 @@
 /** The `reshard` nemesis on a local cluster. Runs split, merge and copy plans one at a time, alongside other faults. */
+
+import type { SeededRandom } from '../../../seeded-random.js';
 import { formatSlots, SLOT_COUNT, subtractSlots } from '../../../shardctrl/index.js';
 import { slotsOfShard } from '../monitor/cluster-monitor.js';
 import { slotOf } from '../nemeses/aim.js';
 import type { FaultContext } from '../nemeses/nemesis.js';
-import type { SimRandom } from '../support/random.js';
 import { sleep } from '../support/sleep.js';
 import type { BackgroundDriver } from './fault-driver.js';
 
@@ -42,7 +43,7 @@ export class ReshardDriver implements BackgroundDriver {
   }
 
   /** Begins a kind of plan that the run has not finished yet, or else a random one. */
-  #begin(random: SimRandom): Promise<boolean> {
+  #begin(random: SeededRandom): Promise<boolean> {
     const { plans, monitor, journal, movingKey } = this.#context;
     const ids = monitor.shards.map(({ id }) => id);
     const due = RESHARD_KINDS.find((kind) => !journal.hasFinished(kind));
@@ -60,7 +61,7 @@ export class ReshardDriver implements BackgroundDriver {
   }
 
   /** Moves all but the first slot of a shard. Unlike a small move it has many batches, and unlike a merge its source stays. */
-  async #moveMany(random: SimRandom): Promise<boolean> {
+  async #moveMany(random: SeededRandom): Promise<boolean> {
     const { plans, monitor } = this.#context;
     const [source, destination] = random.shuffle(monitor.shards);
     const slots = slotsOfShard(source!);

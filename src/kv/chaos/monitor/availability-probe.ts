@@ -3,7 +3,7 @@
  * through all other nodes, and any success counts, so the result does not depend on the choice of node.
  */
 
-import type { SimRandom } from '../support/random.js';
+import type { SeededRandom } from '../../../seeded-random.js';
 import { codeOf, keyPath, rawRequest } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
 import { type ClusterMonitor, type MonitoredShard, slotsOfShard } from './cluster-monitor.js';
@@ -29,7 +29,7 @@ export interface ProbePorts {
   /** Key prefix of this run. */
   readonly prefix: string;
   readonly monitor: ClusterMonitor;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly now: () => number;
 }
 

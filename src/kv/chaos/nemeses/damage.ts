@@ -16,10 +16,10 @@ import {
   writeSync,
 } from 'node:fs';
 import { join, relative } from 'node:path';
+import type { SeededRandom } from '../../../seeded-random.js';
 import type { ClusterView } from '../../client/index.js';
 import { bothWays } from '../network/links.js';
 import { callAdmin } from '../support/admin-call.js';
-import type { SimRandom } from '../support/random.js';
 import { sleep } from '../support/sleep.js';
 import { probe } from '../testbed/process-cluster.js';
 import { gatherLeaders, overwrite, readAll, sampleKeys, whenCanStop, within } from './aim.js';
@@ -46,7 +46,7 @@ export function filesBelow(directory: string): string[] {
 }
 
 /** Flips bytes in the first three quarters only: corruption at the end of a log looks like a torn write. */
-export function flipBytes(file: string, random: SimRandom, flips = FLIPS): number {
+export function flipBytes(file: string, random: SeededRandom, flips = FLIPS): number {
   const handle = openSync(file, 'r+');
   try {
     const size = Math.floor(fstatSync(handle).size * 0.75);
@@ -113,7 +113,7 @@ const nemesis = (
   name: string,
   description: string,
   replaceAfterMs: number,
-  damage: (dataDir: string, random: SimRandom) => string,
+  damage: (dataDir: string, random: SeededRandom) => string,
 ): Nemesis => ({
   name,
   description,

@@ -1,13 +1,13 @@
 /** Adds latency, packet loss and connection resets to links. */
 
+import type { SeededRandom } from '../../../seeded-random.js';
 import { bothWays, type LinkConditions } from '../network/links.js';
-import type { SimRandom } from '../support/random.js';
 import type { Nemesis } from './nemesis.js';
 
 /** Slow links widen every race between clients, so they all send without a pause. */
 const RUSH_MS = 2_500;
 
-type Draw = (random: SimRandom) => { readonly conditions: Partial<LinkConditions>; readonly what: string };
+type Draw = (random: SeededRandom) => { readonly conditions: Partial<LinkConditions>; readonly what: string };
 
 const slow: Draw = (random) => {
   const [delayMs, jitterMs] = [random.int(20, 300), random.int(0, 300)];

@@ -1,9 +1,10 @@
 /** A nemesis injects and heals one kind of fault. Register new ones in `registry.ts`. */
+
+import type { SeededRandom } from '../../../seeded-random.js';
 import type { QuorateClient } from '../../client/index.js';
 import type { ClusterMonitor } from '../monitor/cluster-monitor.js';
 import type { Journal } from '../monitor/journal.js';
 import type { Plans } from '../monitor/plans.js';
-import type { SimRandom } from '../support/random.js';
 import type { Testbed } from '../testbed/testbed.js';
 import type { Pace } from '../workloads/pace.js';
 import type { AimedRequests } from '../workloads/workload.js';
@@ -19,7 +20,7 @@ export interface ClusterContext {
   readonly endpoints: readonly string[];
   readonly monitor: ClusterMonitor;
   readonly journal: Journal;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   /** Aborts when the run ends. A fault that waits for its moment then gives up. */
   readonly signal: AbortSignal;
 }

@@ -1,7 +1,7 @@
 /** Symmetric and asymmetric network partitions. */
 
+import type { SeededRandom } from '../../../seeded-random.js';
 import { bothWays, type Direction, directionName } from '../network/links.js';
-import type { SimRandom } from '../support/random.js';
 import { drawVictims, type Nemesis, names } from './nemesis.js';
 
 export interface Shape {
@@ -10,7 +10,7 @@ export interface Shape {
 }
 
 /** `ids` is already shuffled. */
-type Draw = (ids: readonly string[], random: SimRandom) => Shape;
+type Draw = (ids: readonly string[], random: SeededRandom) => Shape;
 
 const isolate: Draw = ([isolated = '', ...others]) => ({
   what: `${isolated} isolated`,

@@ -1,6 +1,6 @@
 /** Links built from in-process TCP proxies, one per host. Each node advertises its proxy's address. */
 import { createServer, type Server } from 'node:net';
-import type { SimRandom } from '../support/random.js';
+import type { SeededRandom } from '../../../seeded-random.js';
 import {
   type Direction,
   directionName,
@@ -28,13 +28,13 @@ export class ProxyLinks implements Links {
   readonly #servers: Server[] = [];
   /** Node ID by host index. */
   readonly #occupants = new Map<number, string>();
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
 
-  private constructor(random: SimRandom) {
+  private constructor(random: SeededRandom) {
     this.#random = random;
   }
 
-  static async open(hosts: readonly ProxiedHost[], random: SimRandom): Promise<ProxyLinks> {
+  static async open(hosts: readonly ProxiedHost[], random: SeededRandom): Promise<ProxyLinks> {
     const links = new ProxyLinks(random);
     try {
       for (const [index, host] of hosts.entries()) await links.#listen(index, host);

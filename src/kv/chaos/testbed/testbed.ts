@@ -1,11 +1,12 @@
 /** A cluster of local processes, with the means to break their links, disks and clocks. */
+
+import type { SeededRandom } from '../../../seeded-random.js';
 import type { Journal } from '../monitor/journal.js';
 import type { Links } from '../network/links.js';
 import { NamespaceLinks } from '../network/namespace-links.js';
 import { ProxyLinks } from '../network/proxy-links.js';
 import { Mutex } from '../support/mutex.js';
 import { PortRange } from '../support/ports.js';
-import type { SimRandom } from '../support/random.js';
 import { type DiskKind, Disks } from './disks.js';
 import { FakeClocks } from './fake-clocks.js';
 import { HostPool } from './host-pool.js';
@@ -36,7 +37,7 @@ export interface TestbedOptions {
   /** The nodes' `raft.snapshot_log_bytes`. */
   readonly snapshotLogBytes: number;
   readonly journal: Journal;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
 }
 
 const PORTS = new PortRange(28_500, 2_500);

@@ -2,8 +2,9 @@
  * Appends to lists by compare-and-swap. Each read reveals the order of earlier appends, exposing lost, duplicate and
  * reordered writes.
  */
+
+import type { SeededRandom } from '../../../seeded-random.js';
 import { appendModel, parseList } from '../checker/append-model.js';
-import type { SimRandom } from '../support/random.js';
 import { singleKeyAnomalies } from './check.js';
 import type { Attempt } from './recorder.js';
 import { RecordingClient } from './recording-client.js';
@@ -24,7 +25,7 @@ class AppendRun implements WorkloadRun<NamedClient> {
     this.#context = context;
   }
 
-  async step(named: NamedClient, random: SimRandom): Promise<void> {
+  async step(named: NamedClient, random: SeededRandom): Promise<void> {
     const client = new RecordingClient(named, this.#context);
     const list = random.int(0, LISTS - 1);
     const key = this.#keyOf(list);
@@ -37,7 +38,7 @@ class AppendRun implements WorkloadRun<NamedClient> {
     return `${this.#context.prefix}${list}/${this.#generation[list]}`;
   }
 
-  async #append(client: RecordingClient, list: number, key: string, random: SimRandom): Promise<void> {
+  async #append(client: RecordingClient, list: number, key: string, random: SeededRandom): Promise<void> {
     const element = `${client.name}:${this.#sequence++}`;
     await client.recorded({ kind: 'append', key, value: element }, async () => {
       for (let round = 0; round < MAX_ROUNDS; round++) {
@@ -54,7 +55,7 @@ class AppendRun implements WorkloadRun<NamedClient> {
     list: number,
     key: string,
     element: string,
-    random: SimRandom,
+    random: SeededRandom,
   ): Promise<Attempt | null> {
     const read = await client.get(key);
     // No write was sent, so the append definitely failed.

@@ -1,7 +1,8 @@
 /** Transfers between accounts on different shards. All start at zero, so every snapshot of them must sum to zero. */
+
+import type { SeededRandom } from '../../../seeded-random.js';
 import { hasCode } from '../../client/errors.js';
 import type { GetResult, ListedKey, QuorateClient } from '../../client/index.js';
-import type { SimRandom } from '../support/random.js';
 import {
   type Call,
   type CheckEnvironment,
@@ -37,7 +38,7 @@ export function bank(env: Environment): WorkloadRun {
   }
 
   /** A page with a cursor has ended early, before a key that stayed locked, and lacks some accounts. */
-  async function auditByList(client: QuorateClient, random: SimRandom) {
+  async function auditByList(client: QuorateClient, random: SeededRandom) {
     const { items, cursor } = await client.listPage({ prefix: env.prefix, reverse: random.chance(0.5) });
     return cursor === null ? items.map(balanceOf) : 'short page';
   }

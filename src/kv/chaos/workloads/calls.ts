@@ -1,6 +1,7 @@
 /** The calls that a workload logs, and what its checker needs to judge them. */
+
+import type { SeededRandom } from '../../../seeded-random.js';
 import { OutcomeUnknown, QuorateError } from '../../client/index.js';
-import type { SimRandom } from '../support/random.js';
 
 /** Errors that faults explain. They guarantee that the request had no effect. */
 export const REJECTIONS: ReadonlySet<string> = new Set(['no_leader', 'slot_moving', 'unavailable', 'overloaded']);
@@ -123,4 +124,4 @@ export const keysOf = ({ prefix }: Environment, count: number): string[] =>
   Array.from({ length: count }, (_, i) => (i < 2 ? `${prefix}${i}{${prefix}}` : `${prefix}${i}`));
 
 /** Most requests keep the client's idempotency key. Those without one exercise unknown outcomes. */
-export const retryOptions = (random: SimRandom) => (random.chance(0.25) ? ({ idempotencyKey: false } as const) : {});
+export const retryOptions = (random: SeededRandom) => (random.chance(0.25) ? ({ idempotencyKey: false } as const) : {});

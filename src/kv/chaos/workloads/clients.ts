@@ -1,6 +1,7 @@
 /** Creates the clients with which the harness runs a workload. */
+
+import type { SeededRandom } from '../../../seeded-random.js';
 import { type HttpRequest, type HttpResponse, QuorateClient } from '../../client/index.js';
-import type { SimRandom } from '../support/random.js';
 import { accessOf } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
 import { traceRequest } from '../support/tracing.js';
@@ -22,7 +23,7 @@ async function* breaking(
   stream: AsyncIterable<Uint8Array>,
   isLagging: boolean,
   { now, signal }: WorkloadContext,
-  random: SimRandom,
+  random: SeededRandom,
 ): AsyncIterable<Uint8Array> {
   let endMs: number | undefined;
   for await (const chunk of stream) {

@@ -2,9 +2,10 @@
  * Increments counters by compare-and-swap with idempotency keys. Resends writes with unknown outcomes, and some
  * acknowledged ones, which must return the original response.
  */
+
+import type { SeededRandom } from '../../../seeded-random.js';
 import { counterModel, parseInteger } from '../checker/append-model.js';
 import { checkCounter, checkRepeat, type RepeatedWrite } from '../checker/counter-oracle.js';
-import type { SimRandom } from '../support/random.js';
 import { sleep } from '../support/sleep.js';
 import { singleKeyAnomalies } from './check.js';
 import type { Attempt } from './recorder.js';
@@ -25,14 +26,14 @@ class CounterRun implements WorkloadRun<NamedClient> {
     this.#keys = Array.from({ length: COUNTERS }, (_, i) => `${context.prefix}${i === 0 ? context.movingTag : i}`);
   }
 
-  async step(named: NamedClient, random: SimRandom): Promise<void> {
+  async step(named: NamedClient, random: SeededRandom): Promise<void> {
     const client = new RecordingClient(named, this.#context);
     const key = random.pick(this.#keys);
     if (random.chance(0.25)) await client.get(key);
     else await client.recorded({ kind: 'add', key, value: '1' }, () => this.#add(client, key, random));
   }
 
-  async #add(client: RecordingClient, key: string, random: SimRandom): Promise<Attempt> {
+  async #add(client: RecordingClient, key: string, random: SeededRandom): Promise<Attempt> {
     const read = await client.get(key);
     if (read.kind !== 'answer') return { kind: 'failed', reason: read.reason };
     const found = read.answer.kind === 'found' ? read.answer : null;

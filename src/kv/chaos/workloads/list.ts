@@ -1,8 +1,8 @@
 /** Runs paginated scans over fixed keys while transient keys between them are written and deleted. */
 
+import type { SeededRandom } from '../../../seeded-random.js';
 import { checkScan, type Scan } from '../checker/list-oracle.js';
 import { checkScanFreshness } from '../checker/scan-freshness-oracle.js';
-import type { SimRandom } from '../support/random.js';
 import { type Call, call } from './calls.js';
 import { registerAnomalies } from './check.js';
 import { RecordingClient } from './recording-client.js';
@@ -38,19 +38,19 @@ class ListRun implements WorkloadRun<NamedClient> {
     for (const each of stored) if (each.kind !== 'answer') throw new Error(`a key cannot be written: ${each.reason}`);
   }
 
-  async step(client: NamedClient, random: SimRandom): Promise<void> {
+  async step(client: NamedClient, random: SeededRandom): Promise<void> {
     if (random.chance(0.3)) await this.#scan(client, random);
     else await this.#mutate(new RecordingClient(client, this.#context), random);
   }
 
   /** Writes or deletes a transient key. */
-  async #mutate(client: RecordingClient, random: SimRandom): Promise<void> {
+  async #mutate(client: RecordingClient, random: SeededRandom): Promise<void> {
     const key = `${random.pick(this.#fixed)}-${random.int(0, TRANSIENT_KEYS - 1)}`;
     if (random.chance(0.5)) await client.put(key, `${client.name}:${this.#sequence++}`);
     else await client.delete(key);
   }
 
-  #scan(client: NamedClient, random: SimRandom): Promise<Call> {
+  #scan(client: NamedClient, random: SeededRandom): Promise<Call> {
     const { prefix } = this.#context;
     const pageSize = random.int(15, 90);
     // One string takes a tenth of the memory of the objects, which matters in a long run.

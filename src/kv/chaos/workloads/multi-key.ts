@@ -1,7 +1,8 @@
 /** Mixes transactions with reads, lists and writes of the same keys, and checks for strict serializability. */
+
+import type { SeededRandom } from '../../../seeded-random.js';
 import type { GetResult, ListedKey, QuorateClient } from '../../client/index.js';
 import { type Access, checkSerializable, type Transaction } from '../checker/serializability.js';
-import type { SimRandom } from '../support/random.js';
 import {
   type Call,
   type CheckEnvironment,
@@ -75,7 +76,7 @@ export function multiKey(env: Environment): WorkloadRun {
    * Reads keys one by one or in pages that are not atomic.
    * @param after makes it a session read; see `Input`
    */
-  async function readEach(client: QuorateClient, random: SimRandom, some: readonly string[], after?: string) {
+  async function readEach(client: QuorateClient, random: SeededRandom, some: readonly string[], after?: string) {
     const consistency = after === undefined ? 'linearizable' : 'session';
     const lists = random.chance(0.5);
     const name = `r${++count} (${consistency} ${lists ? 'list in pages' : describe('get', some)})`;
@@ -92,7 +93,7 @@ export function multiKey(env: Environment): WorkloadRun {
   }
 
   /** Reads an atomic page of a random range. It is one transaction, which also reads the keys that it finds missing. */
-  function listPage(client: QuorateClient, random: SimRandom) {
+  function listPage(client: QuorateClient, random: SeededRandom) {
     const first = random.chance(0.5) ? 0 : random.int(0, keys.length - 1);
     const end = random.chance(0.5) ? keys.length : random.int(first + 1, keys.length);
     const options = {
@@ -115,14 +116,14 @@ export function multiKey(env: Environment): WorkloadRun {
   }
 
   /** Passes the session on to other clients, which may use nodes whose replicas have not heard of the transaction. */
-  async function readInSession(writer: QuorateClient, random: SimRandom, value: string, seen: readonly Access[]) {
+  async function readInSession(writer: QuorateClient, random: SeededRandom, value: string, seen: readonly Access[]) {
     const some = [...new Set(seen.map(({ key }) => key))];
     const readers = random.shuffle([...clients]).slice(0, 3);
     for (const reader of readers) reader.joinSession(writer.sessionToken);
     await Promise.all(readers.map((reader) => readEach(reader, random, some, value)));
   }
 
-  async function transact(client: QuorateClient, random: SimRandom): Promise<void> {
+  async function transact(client: QuorateClient, random: SeededRandom): Promise<void> {
     const read = random.shuffle(keys).slice(0, random.int(1, 3));
     const written = random.shuffle(keys).slice(0, random.int(0, 3));
     const expected = random.chance(0.4) ? lastRead.get(read[0]!) : undefined;

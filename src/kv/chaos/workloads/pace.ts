@@ -7,7 +7,7 @@
  * clients, so there the load starts low, and rises only while the cluster responds quickly.
  */
 import { setMaxListeners } from 'node:events';
-import type { SimRandom } from '../support/random.js';
+import type { SeededRandom } from '../../../seeded-random.js';
 import { sleep } from '../support/sleep.js';
 
 const TARGET_UTILIZATION = 0.4;
@@ -63,7 +63,7 @@ export class Pace {
   }
 
   /** Waits for a client's next step. */
-  think(random: SimRandom): Promise<void> {
+  think(random: SeededRandom): Promise<void> {
     const meanMs = performance.now() < this.#rushEndMs ? RUSH_THINK_MS : this.#meanMs;
     return sleep(random.between(0, 2 * meanMs), this.#wake.signal);
   }

@@ -2,8 +2,9 @@
  * Writes and reads registers with single HTTP requests, each through a random node. The aimed faults use the same keys to
  * look for stale reads.
  */
+
+import type { SeededRandom } from '../../../seeded-random.js';
 import type { Answer } from '../checker/history.js';
-import type { SimRandom } from '../support/random.js';
 import { jsonOf } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
 import { type Call, logEvent } from './calls.js';
@@ -103,7 +104,7 @@ function start(context: WorkloadContext): WorkloadRun<NamedClient> {
     return kind === 'answer';
   }
 
-  async function step({ name: client }: NamedClient, random: SimRandom): Promise<void> {
+  async function step({ name: client }: NamedClient, random: SeededRandom): Promise<void> {
     const key = random.chance(0.3) ? keys[0]! : random.pick(keys);
     const shard = await write(client, random.pick(currentEndpoints()), key);
     const isRead = await read(client, random.pick(currentEndpoints()), key, random.pick(READS));

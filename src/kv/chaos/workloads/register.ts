@@ -1,6 +1,6 @@
 /** Registers: puts, gets and deletes, with and without conditions, some of them without an idempotency key. */
 
-import type { SimRandom } from '../support/random.js';
+import type { SeededRandom } from '../../../seeded-random.js';
 import { registerAnomalies } from './check.js';
 import { RecordingClient, type WriteOptions } from './recording-client.js';
 import type { NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
@@ -20,7 +20,7 @@ class RegisterRun implements WorkloadRun<NamedClient> {
     this.#keys = Array.from({ length: KEYS }, (_, i) => `${context.prefix}${i < 3 ? context.movingTag : ''}${i}`);
   }
 
-  async step(named: NamedClient, random: SimRandom): Promise<void> {
+  async step(named: NamedClient, random: SeededRandom): Promise<void> {
     const client = new RecordingClient(named, this.#context);
     const key = random.pick(this.#keys);
     const place = `${client.name} ${key}`;

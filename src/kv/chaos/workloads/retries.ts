@@ -4,7 +4,7 @@
  * happened in between, so this finds a commit that a crash has left half done, and a lost idempotency record.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { SimRandom } from '../support/random.js';
+import type { SeededRandom } from '../../../seeded-random.js';
 import { jsonOf } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
 import { type Call, type CheckEnvironment, type Checker, call, checkErrorCode, evidenceOf } from './calls.js';
@@ -45,7 +45,7 @@ const stateOf = ({ status, value, revision }: Result): State => (status === 404 
 
 class RetriesRun implements WorkloadRun<NamedClient> {
   readonly #context: WorkloadContext;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   #waiting: Request[] = [];
   #count = 0;
 
@@ -61,7 +61,7 @@ class RetriesRun implements WorkloadRun<NamedClient> {
   }
 
   /** The first client sends new requests, and the second repeats them. */
-  async step({ index }: NamedClient, random: SimRandom): Promise<void> {
+  async step({ index }: NamedClient, random: SeededRandom): Promise<void> {
     const { currentEndpoints, now, signal } = this.#context;
     const keys = random.pick([1, TRANSACTION_KEYS]);
     const hasSucceeded =

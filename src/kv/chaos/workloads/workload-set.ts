@@ -1,9 +1,9 @@
 /** Runs the selected workloads side by side, keeps their histories, and checks as much as it can while they run. */
 import { setMaxListeners } from 'node:events';
+import type { SeededRandom } from '../../../seeded-random.js';
 import { type AxiosSend, createAxiosSend } from '../../client/index.js';
 import { HistoryRecorder } from '../checker/history.js';
 import type { Journal } from '../monitor/journal.js';
-import type { SimRandom } from '../support/random.js';
 import { accessOf } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
 import { trace } from '../support/tracing.js';
@@ -55,7 +55,7 @@ interface Member extends HistorySettings {
   readonly workload: Workload;
   readonly run: WorkloadRun<NamedClient>;
   readonly clients: readonly NamedClient[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly history: HistoryRecorder;
   readonly calls: Call[];
   state: 'new' | 'prepared' | 'finished';

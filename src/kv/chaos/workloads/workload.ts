@@ -4,9 +4,10 @@
  *
  * The simulator can run a workload too, if that needs only an `Environment` and a `QuorateClient`.
  */
+
+import type { SeededRandom } from '../../../seeded-random.js';
 import type { HttpSend, QuorateClient } from '../../client/index.js';
 import type { HistoryRecorder, Operation } from '../checker/history.js';
-import type { SimRandom } from '../support/random.js';
 import type { Testbed } from '../testbed/testbed.js';
 import type { Call, CheckEnvironment, Checker, Environment } from './calls.js';
 
@@ -25,7 +26,7 @@ export interface WorkloadContext extends Environment {
   readonly movingTag: string;
   /** The value of `--keys`. */
   readonly keys: number;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   /** The transport of all clients. They share connections, because a TLS handshake costs more than many requests. */
   readonly send: HttpSend;
   /** Records operations on single keys. All other calls go to `log`. */
@@ -68,7 +69,7 @@ export interface WorkloadRun<Client extends QuorateClient = QuorateClient> {
    */
   prepare?(clients: readonly Client[]): Promise<void>;
   /** Performs one operation. Several clients call it concurrently, each with its own random stream. */
-  step(client: Client, random: SimRandom): Promise<void>;
+  step(client: Client, random: SeededRandom): Promise<void>;
   /** Performs the final reads after recovery. Throws if the cluster does not serve them. */
   finish(client: Client): Promise<void>;
   /** Removes what deleting the workload's keys would leave behind, such as leases. */

@@ -10,6 +10,7 @@ import {
 } from '../../../shardctrl/index.js';
 import { Deadline } from '../rpc/deadline.js';
 import type { RetryPolicy } from '../rpc/retry.js';
+import type { WriteDeadlines } from '../time/write-deadlines.js';
 import {
   controllerMethods,
   type MapResponse,
@@ -21,7 +22,6 @@ import {
   type ReceiptsResponse,
 } from './controller-methods.js';
 import { callLeader, type LeaderCallOptions, type LeaderMethod } from './leader-call.js';
-import type { WriteDeadlines } from './write-deadlines.js';
 
 const QUERY: RetryPolicy = { delayMs: 50, attemptMs: () => 2_000 };
 /** A proposal that times out cannot be retried, so its attempt gets all the time. */

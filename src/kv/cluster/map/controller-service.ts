@@ -16,7 +16,8 @@ import {
 import type { Rpc } from '../rpc/rpc.js';
 import { pack } from '../rpc/typed-rpc.js';
 import { propose } from '../rpc/waiting.js';
-import type { ClusterClock } from './cluster-clock.js';
+import type { ClusterClock } from '../time/cluster-clock.js';
+import type { ProposalClock } from '../time/proposal-clock.js';
 import {
   controllerMethods,
   type LateResponse,
@@ -27,7 +28,6 @@ import {
   type ProposeResponse,
 } from './controller-methods.js';
 import type { LeaderMethod, LeaderResponse } from './leader-call.js';
-import type { ProposalClock } from './proposal-clock.js';
 
 const BARRIER_MS = 2_000;
 

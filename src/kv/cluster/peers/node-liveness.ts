@@ -12,10 +12,10 @@ import { type Clock, every, type GroupId, type NodeId, type Timer } from '../../
 import { nodeEntrySchema } from '../../../shardctrl/index.js';
 import { levelDbBuild, type ProblemCause, problemCause } from '../../api/admin/cluster.js';
 import { capacityReportSchema } from '../../config/resources/cluster-capacity.js';
-import { type ClusterClock, clockReportSchema } from '../map/cluster-clock.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, type MessageOf, Method } from '../rpc/typed-rpc.js';
 import { type RateController, throttleReportSchema } from '../throttle/rate-controller.js';
+import { type ClusterClock, clockReportSchema } from '../time/cluster-clock.js';
 import { lossReportSchema } from './loss-reports.js';
 import { delayReportSchema } from './slow-node-detector.js';
 

@@ -28,8 +28,8 @@ import {
   targetLevel,
 } from '../../../shardctrl/index.js';
 import type { ClusterCapacity } from '../../config/resources/cluster-capacity.js';
+import type { DiskSpaceGuard } from '../capacity/disk-space-guard.js';
 import type { ControllerClient } from '../map/controller-client.js';
-import type { DiskSpaceGuard } from '../map/disk-space-guard.js';
 import type { LeaderCache } from '../map/leader-cache.js';
 import type { MapWatcher } from '../map/map-watcher.js';
 import type { NodeLevels } from '../map/node-levels.js';

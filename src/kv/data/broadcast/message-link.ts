@@ -5,7 +5,7 @@ import type { Message } from '../../api/index.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import { delay } from '../../cluster/rpc/waiting.js';
-import { bytes as binary } from '../routing/page-reader.js';
+import { bytes as binary } from '../list/page-reader.js';
 
 /** Publishers stop waiting for a node that takes this long to respond. */
 const WAIT_MS = 1_000;

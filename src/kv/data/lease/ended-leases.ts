@@ -7,7 +7,7 @@ import { decodeMembers, encodeMembers, leaseKey, membersKey } from '../../api/fo
 import type { KvOutcome, LeaseMember, RequestContext, TxnOp } from '../../api/index.js';
 import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
 import { ok, type Result } from '../../api/result.js';
-import type { Components } from '../../cluster/replica/components.js';
+import type { Components } from '../../cluster/components.js';
 import { withTimeout } from '../../cluster/rpc/waiting.js';
 import {
   background,

@@ -3,9 +3,9 @@ import { every, type Replica, type ReplicaHost, type Timer } from '../../../raft
 import { leaseTtlMs } from '../../api/data/leases.js';
 import { Reserved, subjectOf } from '../../api/data/reserved-keys.js';
 import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
-import type { LedShard, MaintenanceTask } from '../../cluster/replica/shard-maintenance.js';
 import { kvMachineOf, readState, shardReplicas } from '../../cluster/replica/state-access.js';
 import { delay } from '../../cluster/rpc/waiting.js';
+import type { LedShard, MaintenanceTask } from '../../cluster/tasks/shard-maintenance.js';
 import type { DueRecord, TxnPart } from '../../storage/store/index.js';
 import type { EndedLeases } from './ended-leases.js';
 import type { Leases } from './leases.js';

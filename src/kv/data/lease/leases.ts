@@ -5,7 +5,7 @@ import { decodeMembers, leaseKey, membersKey } from '../../api/format/lease-code
 import type { Compare, LeaseMember, LeaseState, RequestContext, TxnOp } from '../../api/index.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
 import { mayHaveApplied, type WriteAudit } from '../../auth/write-audit.js';
-import type { Components } from '../../cluster/replica/components.js';
+import type { Components } from '../../cluster/components.js';
 import { withTimeout } from '../../cluster/rpc/waiting.js';
 import type { EndedLeases, Releases } from './ended-leases.js';
 import { filterMembers, namesLease } from './members.js';

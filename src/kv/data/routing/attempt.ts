@@ -8,8 +8,8 @@
 import type { GroupId, NodeId, Replica } from '../../../raft/index.js';
 import { isRefusal } from '../../api/data/op-traits.js';
 import type { Span } from '../../api/telemetry/tracing.js';
-import type { KeyReadWaiter } from '../../cluster/replica/local-executor.js';
-import type { KeyWriteWaiter, Rejection } from '../../cluster/replica/proposer.js';
+import type { KeyReadWaiter } from '../../cluster/executor/local-executor.js';
+import type { KeyWriteWaiter, Rejection } from '../../cluster/executor/proposer.js';
 import type { KvResult } from '../../storage/store/index.js';
 import type { Operation, WriteAttempt } from './operation.js';
 

@@ -6,7 +6,7 @@ import type { Clock } from '../../../raft/index.js';
 import { ERRORS } from '../../api/errors.js';
 import type { KvOutcome, KvRequest, KvService } from '../../api/index.js';
 import { UNCOUNTED_BYTES, UNLIMITED } from '../../api/limits/allowance.js';
-import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
+import type { LocalExecutor } from '../../cluster/executor/local-executor.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { BATCH_READ_BYTES, Bundler } from './bundle.js';
 import type { SharedBatch } from './operation.js';

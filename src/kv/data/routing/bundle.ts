@@ -8,7 +8,7 @@
 import type { GroupId, NodeId } from '../../../raft/index.js';
 import { decodeParts, encodeParts } from '../../api/format/parts.js';
 import type { Span } from '../../api/telemetry/tracing.js';
-import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
+import type { LocalExecutor } from '../../cluster/executor/local-executor.js';
 import type { CallResult, Handler, Reply, Rpc } from '../../cluster/rpc/rpc.js';
 import { Method } from '../../cluster/rpc/typed-rpc.js';
 import { UNKNOWN_REPLY } from './forward-codec.js';

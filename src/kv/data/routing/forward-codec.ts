@@ -12,7 +12,7 @@
  */
 import type { GroupId, NodeId } from '../../../raft/index.js';
 import { SLOT_COUNT } from '../../../shardctrl/index.js';
-import type { Rejection } from '../../cluster/replica/proposer.js';
+import type { Rejection } from '../../cluster/executor/proposer.js';
 import { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from '../../storage/store/index.js';
 
 /**

@@ -5,8 +5,8 @@
 
 import { slotOfKey } from '../../../shardctrl/index.js';
 import type { Span } from '../../api/telemetry/tracing.js';
-import type { Components } from '../../cluster/replica/components.js';
-import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
+import type { Components } from '../../cluster/components.js';
+import type { LocalExecutor } from '../../cluster/executor/local-executor.js';
 import { positionOf } from '../../cluster/replica/session-position.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';

@@ -2,7 +2,7 @@
 import type { GroupId, Timer } from '../../../raft/index.js';
 import type { ApiError } from '../../api/index.js';
 import { UNLIMITED } from '../../api/limits/allowance.js';
-import type { Components } from '../../cluster/replica/components.js';
+import type { Components } from '../../cluster/components.js';
 import { Admission } from './admission.js';
 import type { Attempt } from './attempt.js';
 import { InflightRequests } from './inflight-requests.js';

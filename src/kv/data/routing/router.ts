@@ -5,9 +5,9 @@
 
 import type { NodeId, Replica, ReplicaHost } from '../../../raft/index.js';
 import type { GetRequest, KvOutcome, KvRequest, RequestContext, TxnOutcome } from '../../api/index.js';
+import type { ShardOutages } from '../../cluster/outages/shard-outages.js';
+import type { StuckLock } from '../../cluster/outages/stuck-locks.js';
 import { hasReached } from '../../cluster/replica/session-position.js';
-import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
-import type { StuckLock } from '../../cluster/replica/stuck-locks.js';
 import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
 import type { CallResult, Rpc } from '../../cluster/rpc/rpc.js';
 import { Method } from '../../cluster/rpc/typed-rpc.js';

@@ -12,9 +12,9 @@
 import type { GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
 import { LEVEL_3 } from '../../../shardctrl/index.js';
 import { inSpan, type Span } from '../../api/telemetry/tracing.js';
-import type { KeyMatcher } from '../../cluster/replica/held-writes.js';
-import type { TxnCoordinator } from '../../cluster/replica/local-executor.js';
-import type { KeyWriteWaiter } from '../../cluster/replica/proposer.js';
+import type { KeyMatcher } from '../../cluster/executor/held-writes.js';
+import type { TxnCoordinator } from '../../cluster/executor/local-executor.js';
+import type { KeyWriteWaiter } from '../../cluster/executor/proposer.js';
 import { kvMachineOf, readState } from '../../cluster/replica/state-access.js';
 import {
   hasSmallRanges,

@@ -6,8 +6,8 @@
 import * as z from 'zod';
 import { type Replica, readBarrier } from '../../../raft/index.js';
 import { SlotState } from '../../../shardctrl/index.js';
-import { awaitUnlock } from '../../cluster/replica/locked-reads.js';
-import { countReads, type RequestCounter } from '../../cluster/replica/request-counter.js';
+import { awaitUnlock } from '../../cluster/executor/locked-reads.js';
+import { countReads, type RequestCounter } from '../../cluster/executor/request-counter.js';
 import { positionOf } from '../../cluster/replica/session-position.js';
 import { readState } from '../../cluster/replica/state-access.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
@@ -25,8 +25,8 @@ import {
   type ReadPart,
   type TxnPart,
 } from '../../storage/store/index.js';
-import { bytes } from '../routing/page-reader.js';
-import { isFresh, type SnapshotService } from '../snapshot/snapshot-service.js';
+import { bytes } from '../list/page-reader.js';
+import { isFresh, type SnapshotService } from '../snapshot-reads/snapshot-service.js';
 import { MAX_RANGE_READS } from './participant.js';
 
 const responseSchema = z.discriminatedUnion('kind', [

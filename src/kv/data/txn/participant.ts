@@ -8,10 +8,10 @@
  * part is null if the member has nothing to do on the shard. The *home* is the shard whose log decides the commit.
  */
 import type { Clock, Replica, ReplicaHost } from '../../../raft/index.js';
-import type { HeldWrites } from '../../cluster/replica/held-writes.js';
-import { LOCK_WAIT_MS, type LockQueues, type LockRequest, waitBudgetMs } from '../../cluster/replica/lock-queue.js';
-import type { KeyWriteWaiter, Proposer, Rejection } from '../../cluster/replica/proposer.js';
-import { countWrites, type RequestCounter } from '../../cluster/replica/request-counter.js';
+import type { HeldWrites } from '../../cluster/executor/held-writes.js';
+import { LOCK_WAIT_MS, type LockQueues, type LockRequest, waitBudgetMs } from '../../cluster/executor/lock-queue.js';
+import type { KeyWriteWaiter, Proposer, Rejection } from '../../cluster/executor/proposer.js';
+import { countWrites, type RequestCounter } from '../../cluster/executor/request-counter.js';
 import { kvMachineOf, readState, readStateSync } from '../../cluster/replica/state-access.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { Semaphore } from '../../cluster/rpc/semaphore.js';

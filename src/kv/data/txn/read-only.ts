@@ -48,10 +48,10 @@ import {
   type TxnPart,
 } from '../../storage/store/index.js';
 import { lockedError, overdueError } from '../routing/operation.js';
-import { conflictError, readShard, unavailableError } from '../snapshot/replica-reads.js';
-import type { Conflict, Selection } from '../snapshot/snapshot-methods.js';
-import { SnapshotRead } from '../snapshot/snapshot-read.js';
-import type { SnapshotService } from '../snapshot/snapshot-service.js';
+import { conflictError, readShard, unavailableError } from '../snapshot-reads/replica-reads.js';
+import type { Conflict, Selection } from '../snapshot-reads/snapshot-methods.js';
+import { SnapshotRead } from '../snapshot-reads/snapshot-read.js';
+import type { SnapshotService } from '../snapshot-reads/snapshot-service.js';
 import { type PartRequest, type PartResponse, readPartMethod } from './part-reader.js';
 
 /**

@@ -7,7 +7,7 @@
  * - As a *participant*, which has locked keys for an attempt (a *prepared part*), the shard asks the home for the
  *   outcome if the locks have become old.
  */
-import type { LedShard, MaintenanceTask } from '../../cluster/replica/shard-maintenance.js';
+import type { LedShard, MaintenanceTask } from '../../cluster/tasks/shard-maintenance.js';
 import type { Prepared, TxnId } from '../../storage/store/index.js';
 import type { Coordinator, CoordinatorOptions } from './coordinator.js';
 import { finishCommand } from './finisher.js';

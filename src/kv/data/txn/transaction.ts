@@ -7,8 +7,8 @@ import { ALL_SLOTS, slotOfKey } from '../../../shardctrl/index.js';
 import { slotOfRange } from '../../api/data/key-range.js';
 import type { KeyRange } from '../../api/index.js';
 import type { Span } from '../../api/telemetry/tracing.js';
+import { waitBudgetMs } from '../../cluster/executor/lock-queue.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import { waitBudgetMs } from '../../cluster/replica/lock-queue.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import { MAX_REQUEST_AGE_MS, trackAge } from '../../cluster/rpc/deadline.js';
 import {

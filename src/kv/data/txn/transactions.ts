@@ -13,15 +13,15 @@
  * Separately, `RecoveryTask` completes the transactions whose coordinator has failed.
  */
 import type { Clock, ReplicaHost } from '../../../raft/index.js';
-import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
+import type { HeldWrites } from '../../cluster/executor/held-writes.js';
+import type { LockQueues } from '../../cluster/executor/lock-queue.js';
+import type { Proposer } from '../../cluster/executor/proposer.js';
+import type { RequestCounter } from '../../cluster/executor/request-counter.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { HeldWrites } from '../../cluster/replica/held-writes.js';
-import type { LockQueues } from '../../cluster/replica/lock-queue.js';
-import type { Proposer } from '../../cluster/replica/proposer.js';
-import type { RequestCounter } from '../../cluster/replica/request-counter.js';
+import type { ShardOutages } from '../../cluster/outages/shard-outages.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
-import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
+import type { ClusterClock } from '../../cluster/time/cluster-clock.js';
 import { Coordinator } from './coordinator.js';
 import { Finisher } from './finisher.js';
 import { type BeforePart, Participant } from './participant.js';

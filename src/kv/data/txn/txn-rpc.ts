@@ -8,8 +8,8 @@ import { CONTROLLER_GROUP, ShardUnavailable } from '../../../shardctrl/index.js'
 import { keysInRanges } from '../../api/data/range-tally.js';
 import type { Span } from '../../api/telemetry/tracing.js';
 import { defineLeaderMethod } from '../../cluster/map/leader-call.js';
+import type { ShardOutages } from '../../cluster/outages/shard-outages.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
-import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { Method } from '../../cluster/rpc/typed-rpc.js';
 import {

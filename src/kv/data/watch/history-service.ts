@@ -2,8 +2,8 @@
 
 import { type GroupId, type Replica, type ReplicaHost, readBarrier } from '../../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
-import type { Components } from '../../cluster/replica/components.js';
-import { awaitRangeUnlock } from '../../cluster/replica/locked-reads.js';
+import type { Components } from '../../cluster/components.js';
+import { awaitRangeUnlock } from '../../cluster/executor/locked-reads.js';
 import type { PinnedViews } from '../../cluster/replica/pinned-views.js';
 import { kvMachineOf, readState } from '../../cluster/replica/state-access.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';

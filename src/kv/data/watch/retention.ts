@@ -1,7 +1,7 @@
 /** Decides how much change history is kept: trims the shards that this node leads, and times out retired ones. */
 import type { Clock, GroupId } from '../../../raft/index.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { LedShard, MaintenanceTask } from '../../cluster/replica/shard-maintenance.js';
+import type { LedShard, MaintenanceTask } from '../../cluster/tasks/shard-maintenance.js';
 import type { HistoryLimits } from '../../storage/store/index.js';
 
 export interface RetentionSettings {

@@ -9,7 +9,7 @@ import { fail, ok, type Result } from '../../api/result.js';
 import { TurnBudget } from '../../api/turn-budget.js';
 import { CursorCodec } from '../../api/watch/watch-cursor.js';
 import type { ControllerClient } from '../../cluster/map/controller-client.js';
-import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
+import type { ShardOutages } from '../../cluster/outages/shard-outages.js';
 import { sharedRead } from '../../cluster/rpc/shared-read.js';
 import { ShardFeeds } from './shard-feed.js';
 import { shardsOf } from './start-point.js';

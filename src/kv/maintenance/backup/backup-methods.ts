@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import { defineLeaderMethod } from '../../cluster/map/leader-call.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import { bytes } from '../../data/routing/page-reader.js';
+import { bytes } from '../../data/list/page-reader.js';
 
 const count = z.int().nonnegative();
 const pairs = z.array(z.tuple([count, count]).readonly()).readonly();

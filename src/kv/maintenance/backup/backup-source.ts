@@ -2,8 +2,8 @@
 import type { GroupId, Replica, ThrottledJob } from '../../../raft/index.js';
 import { SlotState } from '../../../shardctrl/index.js';
 import { encodeFrame } from '../../api/format/page-frame.js';
+import type { Components } from '../../cluster/components.js';
 import type { LeaderResponse } from '../../cluster/map/leader-call.js';
-import type { Components } from '../../cluster/replica/components.js';
 import { PinnedViews } from '../../cluster/replica/pinned-views.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';

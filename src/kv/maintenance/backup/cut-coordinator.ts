@@ -17,7 +17,7 @@ import { encodeFrame } from '../../api/format/page-frame.js';
 import type { BackupCut } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { idGenerator } from '../../client/system-ports.js';
-import type { Components } from '../../cluster/replica/components.js';
+import type { Components } from '../../cluster/components.js';
 import { shardMethods } from '../../cluster/replica/shard-methods.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';

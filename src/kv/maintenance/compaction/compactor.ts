@@ -16,7 +16,7 @@ import {
 } from '../../../raft/index.js';
 import { groupLabel } from '../../../shardctrl/index.js';
 import { type NodeCompactionView, nodeCompaction } from '../../api/admin/compaction.js';
-import type { Components } from '../../cluster/replica/components.js';
+import type { Components } from '../../cluster/components.js';
 import { kvMachineOf, readState, shardReplicas } from '../../cluster/replica/state-access.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import { delay, withTimeout } from '../../cluster/rpc/waiting.js';

@@ -9,9 +9,9 @@ import {
   type DemandView,
   type ShardMap,
 } from '../../../shardctrl/index.js';
+import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.js';
+import type { Components } from '../../cluster/components.js';
 import type { ShortageCheck } from '../../cluster/map/controller-service.js';
-import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
-import type { Components } from '../../cluster/replica/components.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import { gather } from '../../cluster/rpc/gather.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';

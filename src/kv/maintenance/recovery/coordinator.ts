@@ -14,7 +14,7 @@ import {
 } from '../../../shardctrl/index.js';
 import type { RecoveryView } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
-import type { Components } from '../../cluster/replica/components.js';
+import type { Components } from '../../cluster/components.js';
 import { encodeCommand } from '../../storage/store/index.js';
 import { readCommitEvidence } from './commit-evidence.js';
 import { planTransactions } from './doubtful-transactions.js';

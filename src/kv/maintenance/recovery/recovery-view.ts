@@ -3,7 +3,7 @@
 import { crc32c } from '../../../crc.js';
 import { groupLabel, intersectSlots } from '../../../shardctrl/index.js';
 import type { RecoveryView } from '../../api/index.js';
-import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
+import type { ClusterClock } from '../../cluster/time/cluster-clock.js';
 import type { TransactionPlan } from './doubtful-transactions.js';
 import type { Ownership, Shard } from './ownership.js';
 import type { Survey, SurveyedGroup } from './survey.js';

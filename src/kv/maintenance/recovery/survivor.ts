@@ -8,8 +8,8 @@ import {
   readBarrier,
 } from '../../../raft/index.js';
 import { CONTROLLER_GROUP, type NodeEntry, slotsOf } from '../../../shardctrl/index.js';
+import type { Components } from '../../cluster/components.js';
 import { controllerMachineOf } from '../../cluster/map/controller-service.js';
-import type { Components } from '../../cluster/replica/components.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import { propose } from '../../cluster/rpc/waiting.js';

@@ -7,7 +7,7 @@ import { idempotencyExpires } from '../../api/format/idempotency-codec.js';
 import { setRevision } from '../../api/format/record-codec.js';
 import { MAX_DURATION_MS } from '../../api/limits/cluster-limits.js';
 import { type Failure, fail } from '../../api/result.js';
-import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
+import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
 import type { Throttle } from '../../cluster/throttle/throttle.js';
 import { encodeCommand, IDEMPOTENCY_TTL_MS } from '../../storage/store/index.js';

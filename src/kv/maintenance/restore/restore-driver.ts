@@ -14,7 +14,7 @@ import {
   type SlotResponse,
 } from '../../../shardctrl/index.js';
 import { MAX_STALENESS_MS } from '../../api/limits/cluster-limits.js';
-import type { Components } from '../../cluster/replica/components.js';
+import type { Components } from '../../cluster/components.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';

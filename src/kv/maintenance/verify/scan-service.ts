@@ -4,7 +4,7 @@
  */
 
 import type { GroupId, ReplicaHost, Timer } from '../../../raft/index.js';
-import type { Components } from '../../cluster/replica/components.js';
+import type { Components } from '../../cluster/components.js';
 import { ScanJob } from './scan-job.js';
 import { type PrepareRequest, type ScanRequest, type ScanResponse, scanMethod } from './scan-schemas.js';
 

@@ -13,8 +13,8 @@ import {
 } from '../../../shardctrl/index.js';
 import type { VerificationStatus } from '../../api/index.js';
 import { formatInterval } from '../../api/text/duration.js';
-import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import { controllerMachineOf } from '../../cluster/map/controller-service.js';
+import type { ClusterClock } from '../../cluster/time/cluster-clock.js';
 
 /** A shard that is not clean is tried again this many times per interval: hourly by default. */
 const RETRIES_PER_INTERVAL = 24;

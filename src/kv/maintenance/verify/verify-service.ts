@@ -15,8 +15,8 @@ import type {
   VerifyView,
 } from '../../api/index.js';
 import { fail } from '../../api/result.js';
+import type { Components } from '../../cluster/components.js';
 import { noShard } from '../../cluster/map/no-shard.js';
-import type { Components } from '../../cluster/replica/components.js';
 import { shardMethods } from '../../cluster/replica/shard-methods.js';
 import { gather } from '../../cluster/rpc/gather.js';
 import { defineMethod, Method, type RequestOf } from '../../cluster/rpc/typed-rpc.js';

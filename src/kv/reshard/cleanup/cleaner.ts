@@ -11,8 +11,8 @@ import {
   type UnownedRowHolders,
 } from '../../../shardctrl/index.js';
 import type { CleanupView } from '../../api/admin/plans.js';
+import type { Components } from '../../cluster/components.js';
 import type { ControllerClient } from '../../cluster/map/controller-client.js';
-import type { Components } from '../../cluster/replica/components.js';
 import { kvMachineOf, readState, shardReplicas } from '../../cluster/replica/state-access.js';
 import { delay } from '../../cluster/rpc/waiting.js';
 import { reclaimPace } from '../../cluster/throttle/reclaim-pace.js';

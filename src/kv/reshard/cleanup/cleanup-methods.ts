@@ -3,7 +3,7 @@ import * as z from 'zod';
 import type { GroupId } from '../../../raft/index.js';
 import { parseShardName, type SlotRanges, type UnownedRowHolders } from '../../../shardctrl/index.js';
 import { type CleanupView, replicaCleanup } from '../../api/admin/plans.js';
-import type { Components } from '../../cluster/replica/components.js';
+import type { Components } from '../../cluster/components.js';
 import { slots } from '../../cluster/replica/shard-methods.js';
 import { gather } from '../../cluster/rpc/gather.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';

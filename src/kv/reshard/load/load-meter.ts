@@ -15,7 +15,7 @@
 import { type Clock, every, type Random, type Timer } from '../../../raft/index.js';
 import { LOAD_HALF_LIFE_MS, SLOT_COUNT } from '../../../shardctrl/index.js';
 import { isReserved } from '../../api/data/reserved-keys.js';
-import type { RequestCounter } from '../../cluster/replica/request-counter.js';
+import type { RequestCounter } from '../../cluster/executor/request-counter.js';
 import type { LockKey } from '../../storage/store/index.js';
 import { type HeavyKeys, type KeyMeasure, type KeyRate, LoadRates, type SlotCounts } from './load-rates.js';
 import { RecentLoad } from './recent-load.js';

@@ -1,7 +1,7 @@
 /** The destination leader's side of a move: appends the source's pages, and the final install, to its log. */
 import { hash } from 'node:crypto';
 import type { SlotResponse } from '../../../shardctrl/index.js';
-import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
+import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.js';
 import type { LeaderResponse } from '../../cluster/map/leader-call.js';
 import type { shardMethods } from '../../cluster/replica/shard-methods.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';

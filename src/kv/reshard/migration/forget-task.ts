@@ -1,5 +1,5 @@
 /** Proposes the deletion of the dirty keys and tombstones that finished moves leave, in small throttled commands. */
-import type { MaintenanceTask } from '../../cluster/replica/shard-maintenance.js';
+import type { MaintenanceTask } from '../../cluster/tasks/shard-maintenance.js';
 import type { Throttle } from '../../cluster/throttle/throttle.js';
 
 /** Rows per command. Small, because client requests queue behind it. */

@@ -2,9 +2,9 @@
 import { type Clock, type GroupId, type Replica, type ReplicaHost, readBarrier } from '../../../raft/index.js';
 import type { SlotCommand, SlotResponse } from '../../../shardctrl/index.js';
 import type { LeaderResponse } from '../../cluster/map/leader-call.js';
-import type { ProposalClock } from '../../cluster/map/proposal-clock.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import { propose } from '../../cluster/rpc/waiting.js';
+import type { ProposalClock } from '../../cluster/time/proposal-clock.js';
 import {
   encodeCommand,
   type KvResult,

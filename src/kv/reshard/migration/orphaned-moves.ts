@@ -17,9 +17,9 @@ import {
 } from '../../../shardctrl/index.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
-import type { MaintenanceTask } from '../../cluster/replica/shard-maintenance.js';
 import type { CopyRequest } from '../../cluster/replica/shard-methods.js';
 import { delay } from '../../cluster/rpc/waiting.js';
+import type { MaintenanceTask } from '../../cluster/tasks/shard-maintenance.js';
 import { encodeCommand } from '../../storage/store/index.js';
 import type { LocalShards } from './local-shards.js';
 import type { OwnershipHints } from './ownership-hints.js';

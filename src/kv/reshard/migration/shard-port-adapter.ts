@@ -20,9 +20,9 @@ import {
   type SlotStats,
   type UnownedRowHolders,
 } from '../../../shardctrl/index.js';
-import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
-import type { Components } from '../../cluster/replica/components.js';
-import { membersMethods } from '../../cluster/replica/members-methods.js';
+import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.js';
+import type { Components } from '../../cluster/components.js';
+import { membersMethods } from '../../cluster/membership/members-methods.js';
 import { shardMethods } from '../../cluster/replica/shard-methods.js';
 import { gather } from '../../cluster/rpc/gather.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';

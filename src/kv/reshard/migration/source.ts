@@ -12,9 +12,9 @@ import {
   type SlotResponse,
   SlotState,
 } from '../../../shardctrl/index.js';
+import type { Components } from '../../cluster/components.js';
 import type { LeaderResponse } from '../../cluster/map/leader-call.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { Components } from '../../cluster/replica/components.js';
 import type { CopyRequest } from '../../cluster/replica/shard-methods.js';
 import { readState } from '../../cluster/replica/state-access.js';
 import { encodeCommand } from '../../storage/store/index.js';

@@ -4,7 +4,7 @@
  */
 import { type Replica, readBarrier } from '../../../raft/index.js';
 import type { ShardPort } from '../../../shardctrl/index.js';
-import type { Components } from '../../cluster/replica/components.js';
+import type { Components } from '../../cluster/components.js';
 import { shardMethods } from '../../cluster/replica/shard-methods.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';

@@ -14,8 +14,8 @@ import {
   type ShardMap,
   shardName,
 } from '../../../shardctrl/index.js';
+import type { Components } from '../../cluster/components.js';
 import { controllerMachineOf } from '../../cluster/map/controller-service.js';
-import type { Components } from '../../cluster/replica/components.js';
 import { drainEvents } from './drain-events.js';
 
 export type ControllerObserverOptions = Components<'self' | 'clock' | 'clusterClock' | 'host' | 'event'>;

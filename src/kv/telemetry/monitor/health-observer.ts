@@ -2,8 +2,8 @@
 import { every, type GroupId, type NodeId, type Replica, type Timer } from '../../../raft/index.js';
 import { groupName, groupsOf, hasMajority, isFormed, nodesOf } from '../../../shardctrl/index.js';
 import type { ReadinessView } from '../../api/index.js';
+import type { Components } from '../../cluster/components.js';
 import type { LossReports } from '../../cluster/peers/loss-reports.js';
-import type { Components } from '../../cluster/replica/components.js';
 import { type Condition, ConditionLog } from './condition-log.js';
 
 const POLL_MS = 1_000;

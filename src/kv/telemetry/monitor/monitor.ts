@@ -8,7 +8,7 @@ import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
 import { event, eventLevel, monitoringRoutes, type NodeStats, nodeStats } from '../../api/admin/monitoring.js';
 import type { ClientLatencyView, EventsView, EventView, InputOf, StatsView } from '../../api/index.js';
 import { RATE_WINDOW_S } from '../../api/limits/cluster-limits.js';
-import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
+import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.js';
 import { gather } from '../../cluster/rpc/gather.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method, type RpcMethod } from '../../cluster/rpc/typed-rpc.js';

@@ -8,8 +8,8 @@ import * as z from 'zod';
 import { PLANS_KEPT } from '../../../shardctrl/index.js';
 import type { ClientLatencyView } from '../../api/index.js';
 import { LATENCY_BEFORE_PLAN_S } from '../../api/limits/cluster-limits.js';
-import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import { LatencyHistogram, latencyCountsSchema } from '../../cluster/throttle/latency-histogram.js';
+import type { ClusterClock } from '../../cluster/time/cluster-clock.js';
 
 const SLICE_MS = 100;
 const SLICES_BEFORE = (LATENCY_BEFORE_PLAN_S * 1_000) / SLICE_MS;

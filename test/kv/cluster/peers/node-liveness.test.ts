@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import type { ClusterClock } from '../../../../src/kv/cluster/map/cluster-clock.js';
 import { type Heartbeat, NodeLiveness } from '../../../../src/kv/cluster/peers/node-liveness.js';
 import type { CallResult, Handler } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { pack, unpack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
+import type { ClusterClock } from '../../../../src/kv/cluster/time/cluster-clock.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 import { newClusterClock } from '../../../support/cluster-clock.js';
 import { stubRpc } from '../rpc/stub-rpc.js';

@@ -2,11 +2,11 @@
 import { GCProfiler, type HeapSpaceStatistics } from 'node:v8';
 import { describe, expect, it } from 'vitest';
 import * as z from 'zod';
-import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { installRpcRelay } from '../../../../src/kv/cluster/peers/rpc-relay.js';
 import { type CallResult, type Reply, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import type { Channel, NodeId, PeerEvent, Transport } from '../../../../src/raft/index.js';
+import { SeededRandom } from '../../../../src/seeded-random.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 import { collectGarbage } from '../../../support/collect-garbage.js';
 
@@ -39,7 +39,7 @@ class Peer {
         this.#listener = listener;
       },
     };
-    this.rpc = new Rpc(transport as Transport, clock, new SimRandom(seed), (error) => this.errors.push(error));
+    this.rpc = new Rpc(transport as Transport, clock, new SeededRandom(seed), (error) => this.errors.push(error));
   }
 
   event(peer: NodeId, event: PeerEvent): void {

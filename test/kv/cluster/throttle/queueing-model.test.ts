@@ -1,8 +1,8 @@
 /** Runs the throttles of two nodes against one FIFO server, which Poisson requests share with background pages. */
 import { expect, it } from 'vitest';
-import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { RateController, type ThrottleSettings } from '../../../../src/kv/cluster/throttle/rate-controller.js';
 import { Throttle } from '../../../../src/kv/cluster/throttle/throttle.js';
+import { SeededRandom } from '../../../../src/seeded-random.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 
 const MIN_ROWS_PER_S = 256;
@@ -16,7 +16,7 @@ type Node = (typeof NODES)[number];
 class Model {
   readonly #scheduler = new SimScheduler();
   readonly #clock = new SimClock(this.#scheduler);
-  readonly #random = new SimRandom(1);
+  readonly #random = new SeededRandom(1);
   #servedMs = 0;
   /** The node whose event loop is the server. Null if the server is a disk or a link. */
   eventLoopOf: Node | null = 'gateway';

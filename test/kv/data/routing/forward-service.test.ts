@@ -1,13 +1,13 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { ProposalClock } from '../../../../src/kv/cluster/map/proposal-clock.js';
+import { HeldWrites } from '../../../../src/kv/cluster/executor/held-writes.js';
+import { LocalExecutor } from '../../../../src/kv/cluster/executor/local-executor.js';
+import { LockQueues } from '../../../../src/kv/cluster/executor/lock-queue.js';
+import { Proposer } from '../../../../src/kv/cluster/executor/proposer.js';
 import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
-import { HeldWrites } from '../../../../src/kv/cluster/replica/held-writes.js';
-import { LocalExecutor } from '../../../../src/kv/cluster/replica/local-executor.js';
-import { LockQueues } from '../../../../src/kv/cluster/replica/lock-queue.js';
-import { Proposer } from '../../../../src/kv/cluster/replica/proposer.js';
 import type { Handler, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
+import type { ProposalClock } from '../../../../src/kv/cluster/time/proposal-clock.js';
 import {
   decodeForwardReply,
   decodeGetRequest,

@@ -2,16 +2,16 @@
 
 import { describe, expect, it } from 'vitest';
 import type { KvOutcome, KvRequest, RequestContext } from '../../../../src/kv/api/index.js';
+import { HeldWrites } from '../../../../src/kv/cluster/executor/held-writes.js';
+import { LocalExecutor } from '../../../../src/kv/cluster/executor/local-executor.js';
+import { LockQueues } from '../../../../src/kv/cluster/executor/lock-queue.js';
+import { Proposer, type Rejection } from '../../../../src/kv/cluster/executor/proposer.js';
 import { LeaderCache } from '../../../../src/kv/cluster/map/leader-cache.js';
-import { ProposalClock } from '../../../../src/kv/cluster/map/proposal-clock.js';
 import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
-import { HeldWrites } from '../../../../src/kv/cluster/replica/held-writes.js';
-import { LocalExecutor } from '../../../../src/kv/cluster/replica/local-executor.js';
-import { LockQueues } from '../../../../src/kv/cluster/replica/lock-queue.js';
-import { Proposer, type Rejection } from '../../../../src/kv/cluster/replica/proposer.js';
-import type { ShardOutages } from '../../../../src/kv/cluster/replica/shard-outages.js';
+import type { ShardOutages } from '../../../../src/kv/cluster/outages/shard-outages.js';
 import type { CallResult, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
+import { ProposalClock } from '../../../../src/kv/cluster/time/proposal-clock.js';
 import { encodeRejection, encodeResultReply, UNKNOWN_REPLY } from '../../../../src/kv/data/routing/forward-codec.js';
 import { Router } from '../../../../src/kv/data/routing/router.js';
 import {

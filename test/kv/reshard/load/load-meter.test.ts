@@ -2,10 +2,10 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { RESERVED_START } from '../../../../src/kv/api/data/reserved-keys.js';
-import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { HALF_LIFE_S, LoadMeter } from '../../../../src/kv/reshard/load/load-meter.js';
 import type { KeyRate } from '../../../../src/kv/reshard/load/load-rates.js';
 import { lockKey } from '../../../../src/kv/storage/store/index.js';
+import { SeededRandom } from '../../../../src/seeded-random.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 
 const HOUR_S = 3_600;
@@ -14,7 +14,7 @@ const errorOf = ({ excess, deviation }: KeyRate): number => excess + 2 * deviati
 
 class World {
   readonly scheduler = new SimScheduler();
-  readonly meter = new LoadMeter(new SimClock(this.scheduler), new SimRandom(7));
+  readonly meter = new LoadMeter(new SimClock(this.scheduler), new SeededRandom(7));
 
   constructor() {
     this.meter.start();
@@ -131,7 +131,7 @@ it('counts every wait for a lock, apart from the requests and except for reserve
 describe('hot keys', () => {
   it('are found among many, within the reported error', async () => {
     const world = new World();
-    const random = new SimRandom(3);
+    const random = new SeededRandom(3);
     // Three keys get half of the requests.
     const keyOf = (): string => (random.chance(0.5) ? `hot${random.int(0, 2)}` : `cold${random.int(0, 20_000)}`);
     await world.send(1, 200, 60, keyOf);

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { delay } from '../../../../src/kv/cluster/rpc/waiting.js';
 import { PageStream } from '../../../../src/kv/reshard/migration/page-stream.js';
 import { decodeCommand } from '../../../../src/kv/storage/store/index.js';
+import { SeededRandom } from '../../../../src/seeded-random.js';
 import { ShardUnavailable, type SlotResponse } from '../../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 
@@ -74,7 +74,7 @@ describe('PageStream', () => {
   it.each([
     ['on a fast path', {}, 0],
     ['a page that would stall the event loop', { commitMs: 40, page: [Buffer.alloc(300_000)] }, 0],
-    ['after a page that did not shrink', { commitMs: 40, page: [new SimRandom(1).bytes(200_000)] }, 1],
+    ['after a page that did not shrink', { commitMs: 40, page: [new SeededRandom(1).bytes(200_000)] }, 1],
   ])('does not compress %s', async (_, options, pages) => {
     expect((await copy(options)).compressed.length).toBe(pages);
   });

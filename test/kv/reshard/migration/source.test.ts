@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
+import { HeldWrites } from '../../../../src/kv/cluster/executor/held-writes.js';
+import { LockQueues } from '../../../../src/kv/cluster/executor/lock-queue.js';
 import type { LeaderCache } from '../../../../src/kv/cluster/map/leader-cache.js';
 import type { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
-import { HeldWrites } from '../../../../src/kv/cluster/replica/held-writes.js';
-import { LockQueues } from '../../../../src/kv/cluster/replica/lock-queue.js';
 import { ShardClient } from '../../../../src/kv/cluster/replica/shard-client.js';
 import type { CallResult } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { pack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';

@@ -19,8 +19,8 @@ import type {
   TxnRequest,
 } from '../../../../src/kv/api/index.js';
 import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
+import { deleteRange } from '../../../../src/kv/data/list/delete-range.js';
 import { runBatch } from '../../../../src/kv/data/routing/batch.js';
-import { deleteRange } from '../../../../src/kv/data/routing/delete-range.js';
 import { openSession } from '../../../../src/kv/data/routing/session.js';
 
 interface Stored {

@@ -4,9 +4,9 @@
  */
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import type { EngineOp, EngineRow, EngineSnapshot, StateEngine } from '../../../../src/raft/index.js';
+import { SeededRandom } from '../../../../src/seeded-random.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
 const SECONDS = Number(process.env['ENGINE_SECONDS'] ?? 5);
@@ -25,7 +25,7 @@ const versions = (rows: readonly EngineRow[]) => rows.map(({ key, value }) => [k
 const sorted = (model: Model) => [...model].sort(([a], [b]) => (a < b ? -1 : 1));
 
 class Run {
-  readonly #random = new SimRandom(`${Date.now()}`);
+  readonly #random = new SeededRandom(`${Date.now()}`);
   readonly #engine: StateEngine;
   readonly model: Model = new Map();
   readonly #views: { readonly snapshot: EngineSnapshot; readonly model: Model }[] = [];

@@ -1,12 +1,12 @@
 /** Tests that packing applied entries does not change a log's content. */
 import assert from 'node:assert/strict';
 import { it } from 'vitest';
-import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { entryBytes, LogView } from '../../../../src/raft/core/log/log-view.js';
 import { type Entry, EntryKind, index, term } from '../../../../src/raft/index.js';
+import { SeededRandom } from '../../../../src/seeded-random.js';
 
 it('returns the appended entries across applying and compaction', () => {
-  const random = new SimRandom(1);
+  const random = new SeededRandom(1);
   const memory = Uint8Array.from({ length: 256 }, (_, i) => i);
   const log = new LogView({ index: index(0), term: term(0) }, [], index(0), index(0));
   const all: Entry[] = [];

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { type ConfState, type EngineSnapshot, index, type StateEngine, term } from '../../../../src/raft/index.js';
 import { type AppliedMeta, AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
 import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
+import { SeededRandom } from '../../../../src/seeded-random.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 import { SimEngines } from '../../../support/engine/sim-engine.js';
 
@@ -24,14 +24,14 @@ type Model = ReadonlyMap<string, string>;
 
 class Fixture {
   readonly scheduler = new SimScheduler();
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly engines: SimEngines;
   readonly failures: Error[] = [];
   /** Small, to force evictions. */
   readonly cache = new RowCache(600);
 
   constructor(seed: number) {
-    this.random = new SimRandom(seed);
+    this.random = new SeededRandom(seed);
     const clock = new SimClock(this.scheduler);
     this.engines = new SimEngines({ clock, delayMs: () => this.random.between(0, 5) });
   }

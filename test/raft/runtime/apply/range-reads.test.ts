@@ -1,10 +1,10 @@
 /** Compares ranges read from the write buffer, the range cache and the engine with a model. */
 import { describe, expect, it, vi } from 'vitest';
-import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { type EngineRange, type EngineRow, index, term } from '../../../../src/raft/index.js';
 import { type AppliedMeta, AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
 import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
 import { takeRange } from '../../../../src/raft/sorted-rows.js';
+import { SeededRandom } from '../../../../src/seeded-random.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 import { SimEngines } from '../../../support/engine/sim-engine.js';
 
@@ -14,7 +14,7 @@ const key = (number: number): Buffer => Buffer.of(1, number >> 1, ...(number & 1
 const textOf = (rows: readonly EngineRow[]) => rows.map((row) => `${row.key.toString('hex')}=${row.value}`);
 
 async function setUp(seed: number, cacheBytes: number) {
-  const [scheduler, random] = [new SimScheduler(), new SimRandom(seed)];
+  const [scheduler, random] = [new SimScheduler(), new SeededRandom(seed)];
   const clock = new SimClock(scheduler);
   const opening = new SimEngines({ clock, delayMs: () => random.between(0, 5) }).open('g1-1');
   await scheduler.runFor(100);

@@ -1,8 +1,8 @@
 /** Tests the node-wide row cache. */
 import assert from 'node:assert/strict';
 import { expect, it } from 'vitest';
-import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
+import { SeededRandom } from '../../../../src/seeded-random.js';
 
 const key = (name: string): Buffer => Buffer.from(name);
 const A = key('a');
@@ -47,7 +47,7 @@ it('keeps hot rows, and uses most of its budget for the others', () => {
 });
 
 it("never returns an outdated value or another scope's", () => {
-  const random = new SimRandom(1);
+  const random = new SeededRandom(1);
   const cache = new RowCache(2_500);
   const rows = [cache.newScope(), cache.newScope()].flatMap((scope) =>
     Array.from({ length: 15 }, (_, i) => ({ scope, key: key(`${i}`), value: null as Buffer | null })),

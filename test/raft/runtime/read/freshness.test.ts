@@ -1,12 +1,12 @@
 /** Tests that reported staleness is never too low, and is tight in a healthy group. */
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { type Message, MessageType } from '../../../../src/raft/core/index.js';
 import { Channel } from '../../../../src/raft/index.js';
 import { Freshness } from '../../../../src/raft/runtime/read/freshness.js';
 import { HeartbeatEchoes } from '../../../../src/raft/runtime/read/heartbeat-echoes.js';
 import { PauseDetector } from '../../../../src/raft/runtime/read/pause-detector.js';
 import { decodeMessages, encodeMessages, type GroupMessage } from '../../../../src/raft/transport/index.js';
+import { SeededRandom } from '../../../../src/seeded-random.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 import { SETTINGS, World, type WorldNode } from '../world.js';
 
@@ -180,14 +180,14 @@ describe('a delayed heartbeat', () => {
   });
 
   it('is ignored if its nonce is unknown', () => {
-    const echoes = new HeartbeatEchoes(new SimRandom(1));
+    const echoes = new HeartbeatEchoes(new SeededRandom(1));
     const [first, second] = [echoes.issue(10), echoes.issue(20)];
     expect([first, second].map((nonce) => echoes.sentAtMs(nonce))).toEqual([10, 20]);
     expect([0, first - 1, second + 1].map((nonce) => echoes.sentAtMs(nonce))).toEqual([null, null, null]);
     for (let i = 0; i < 1_023; i++) echoes.issue(30 + i);
     expect([first, second].map((nonce) => echoes.sentAtMs(nonce))).toEqual([null, 20]);
     // Nonces do not survive a restart.
-    const later = new HeartbeatEchoes(new SimRandom(2));
+    const later = new HeartbeatEchoes(new SeededRandom(2));
     later.issue(5);
     expect(later.sentAtMs(second)).toBeNull();
   });

@@ -1,6 +1,6 @@
 /** Undoing plans in the controller's state machine, with the drivers' commands applied directly. */
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import { SeededRandom } from '../../../../src/seeded-random.js';
 import {
   type ControllerCommand,
   countSlots,
@@ -244,7 +244,7 @@ describe('an undo of a plan from before level 5', () => {
   });
 });
 
-function randomPlan(world: World, random: SimRandom, changesReplicas: boolean): ControllerCommand {
+function randomPlan(world: World, random: SeededRandom, changesReplicas: boolean): ControllerCommand {
   const { ids } = world;
   const first = random.int(0, SLOT_COUNT - 1);
   const some: SlotRanges = [[first, Math.min(SLOT_COUNT - 1, first + random.int(0, 9_000))]];
@@ -267,7 +267,7 @@ function randomPlan(world: World, random: SimRandom, changesReplicas: boolean): 
 
 it.each([LEVEL_3, LEVEL_4, LEVEL_5])('restores any layout after random plans that began at level %i', async (level) => {
   for (let seed = 1; seed <= 8; seed++) {
-    const random = new SimRandom(100 * level + seed);
+    const random = new SeededRandom(100 * level + seed);
     const world = await World.create(random.int(1, 4), level);
     const { controller } = world;
     const saved = new Map<string, { layout: string[]; shards: typeof controller.map.shards }>();

@@ -3,8 +3,8 @@
  * manual balances and dry runs. Cheap stale reads of one shard's keys provide the imbalance.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { AdminService, Result } from '../../../../src/kv/node/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { containsSlot, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNode } from '../../cluster/sim-node.js';
@@ -16,7 +16,7 @@ import type { PendingCalls } from './pending-calls.js';
 export interface AutoBalanceOptions {
   readonly scheduler: SimScheduler;
   readonly nodes: readonly SimNode[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   readonly failed: (what: string) => void;
   readonly calls: PendingCalls;
@@ -41,7 +41,7 @@ const IGNORE = (): void => {};
 
 export class AutoBalance {
   readonly #options: AutoBalanceOptions;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   /** A manual balance suppresses automatic balancing for a while, so only some runs use it. */
   readonly #manual: boolean;
   /** Splits take precedence over balancing, so only some runs use them. */

@@ -3,7 +3,7 @@
  * writes must be unaffected, and no false difference may be reported.
  */
 import type { AdminService, VerifyRequest, VerifyView } from '../../../../src/kv/api/index.js';
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { SLOT_COUNT, type SlotRanges } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNode } from '../../cluster/sim-node.js';
@@ -12,7 +12,7 @@ import type { Trace } from '../../common/trace.js';
 export interface ConcurrentVerificationOptions {
   readonly scheduler: SimScheduler;
   readonly nodes: readonly SimNode[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   /** Makes clients write and read keys in these slots. */
   readonly write: (slots: SlotRanges) => void;

@@ -3,7 +3,7 @@
  * An earlier request that enables them may still be in flight, so this repeats until all of those have timed out.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
@@ -11,7 +11,7 @@ import type { Trace } from '../../common/trace.js';
 export interface DisableAutomationOptions {
   readonly scheduler: SimScheduler;
   readonly nodes: readonly SimNode[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
 }
 

@@ -1,15 +1,15 @@
 /** Delays some of a backup's pauses. Otherwise all shards are pinned so close together that no write falls between. */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { delay } from '../../../../src/kv/cluster/rpc/waiting.js';
 import { backupMethods } from '../../../../src/kv/maintenance/backup/backup-methods.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { type Spy, spyOn } from '../../common/spy.js';
 
 const MAX_DELAY_MS = 250;
 
-export function latePauses(nodes: readonly SimNode[], random: SimRandom): Spy {
+export function latePauses(nodes: readonly SimNode[], random: SeededRandom): Spy {
   return spyOn(
     Rpc.prototype,
     'request',

@@ -3,7 +3,7 @@
  * plans are resumed, and copy limits lifted, in the recovery phase at the latest.
  */
 import type { AdminService, PlanAction, PlanView } from '../../../../src/kv/api/index.js';
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
@@ -11,7 +11,7 @@ import type { Trace } from '../../common/trace.js';
 export interface PlanControlOptions {
   readonly scheduler: SimScheduler;
   readonly nodes: readonly SimNode[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   readonly failed: (what: string) => void;
 }

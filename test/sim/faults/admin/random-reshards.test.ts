@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.js';
-import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { Result } from '../../../../src/kv/node/index.js';
+import { SeededRandom } from '../../../../src/seeded-random.js';
 import { MemoryController } from '../../../shardctrl/support/memory-controller.js';
 import { SimScheduler } from '../../../support/clock.js';
 import type { SimNode } from '../../cluster/sim-node.js';
@@ -24,7 +24,7 @@ async function trigger(respond: (request: ReshardRequest) => Result<PlanView>) {
     calls: new PendingCalls(scheduler),
     scheduler,
     nodes: [node],
-    random: new SimRandom(3),
+    random: new SeededRandom(3),
     trace: new Trace(scheduler, false),
     pausesMs: [null, 40],
     slowDisks: false,

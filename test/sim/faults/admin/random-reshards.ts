@@ -5,7 +5,7 @@
  */
 
 import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.js';
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { type ShardMap, shardName } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import { newestMap } from '../../cluster/newest-map.js';
@@ -19,7 +19,7 @@ import type { PendingCalls } from './pending-calls.js';
 export interface RandomReshardsOptions {
   readonly scheduler: SimScheduler;
   readonly nodes: readonly SimNode[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   /** Choices for `max_pause_ms`. null omits the option. */
   readonly pausesMs: readonly (number | null)[];
@@ -42,7 +42,7 @@ const RATES = [20_000, 100_000] as const;
 
 export class RandomReshards {
   readonly #options: RandomReshardsOptions;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   /** For each previewed layout, the plan that moved slots from it. */
   readonly #startedFrom = new Map<string, string>();
   #active = true;

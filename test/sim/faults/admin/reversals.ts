@@ -1,6 +1,6 @@
 /** The `reversal` fault: undoes plans, and cancels drains and membership changes, at random moments. */
 import type { AdminService, Result } from '../../../../src/kv/api/index.js';
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { shardName } from '../../../../src/shardctrl/index.js';
 import { newestMap } from '../../cluster/newest-map.js';
 import type { SimNode } from '../../cluster/sim-node.js';
@@ -10,7 +10,7 @@ import type { PendingCalls } from './pending-calls.js';
 
 export interface ReversalsOptions {
   readonly nodes: readonly SimNode[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   readonly failed: (what: string) => void;
   readonly calls: PendingCalls;

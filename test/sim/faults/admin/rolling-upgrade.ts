@@ -3,7 +3,7 @@
  * times, and finalization is requested again and again, whether or not it can succeed.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { activeLevel } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import { TEST_LEVEL } from '../../../support/test-level.js';
@@ -14,7 +14,7 @@ import { EXPECTED_PLAN_ERRORS } from './expected-errors.js';
 interface RollingUpgradeOptions {
   readonly scheduler: SimScheduler;
   readonly nodes: readonly SimNode[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly failed: (what: string) => void;
 }
 

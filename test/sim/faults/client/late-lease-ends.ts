@@ -1,15 +1,15 @@
 /** Delays the end of some overdue leases after the leader has found them. Otherwise hardly any renewal falls between. */
 import { Reserved } from '../../../../src/kv/api/data/reserved-keys.js';
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { shardReplicas } from '../../../../src/kv/cluster/replica/state-access.js';
 import { delay } from '../../../../src/kv/cluster/rpc/waiting.js';
 import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { type Spy, spyOn } from '../../common/spy.js';
 
 const MAX_DELAY_MS = 400;
 
-export function lateLeaseEnds(nodes: readonly SimNode[], random: SimRandom): Spy {
+export function lateLeaseEnds(nodes: readonly SimNode[], random: SeededRandom): Spy {
   return spyOn(
     KvStateMachine.prototype,
     'dueRecords',

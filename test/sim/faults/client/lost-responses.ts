@@ -3,8 +3,8 @@
  * the key. This exposes a client or node that retries the write or reports it as rejected.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
@@ -18,7 +18,7 @@ export interface LostResponsesOptions {
   readonly network: Pick<SimNetwork, 'resetConnection'>;
   readonly http: Pick<SimHttp, 'resetConnections'>;
   readonly nodes: readonly Pick<SimNode, 'id'>[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
   /** Makes clients delete keys in these slots. */

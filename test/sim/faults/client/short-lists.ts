@@ -3,11 +3,11 @@
  * otherwise take megabytes to reach. A merged list must not skip past a shard's short page.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Table } from '../../../../src/kv/storage/store/format/key-layout.js';
 import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import type { EngineRange } from '../../../../src/raft/index.js';
 import { AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { SimEngine } from '../../../support/engine/sim-engine-handle.js';
 import { type Spy, spyOn, withSpies } from '../../common/spy.js';
 
@@ -16,11 +16,11 @@ const PROBABILITY = 0.3;
 const READ_BYTES = 1_000;
 
 export class ShortLists {
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #pages: boolean;
   readonly #reads: boolean;
 
-  constructor(random: SimRandom) {
+  constructor(random: SeededRandom) {
     this.#random = random;
     this.#pages = random.chance(PROBABILITY);
     // Short pages would end first and mask short reads.
@@ -33,7 +33,7 @@ export class ShortLists {
   }
 }
 
-const shortPages = (random: SimRandom): Spy =>
+const shortPages = (random: SeededRandom): Spy =>
   spyOn(
     KvStateMachine.prototype,
     'listPage',

@@ -3,9 +3,9 @@
  * one node at a time, and none while any group has two members, because no store survives the loss of a majority.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { keyOfRecord, Table } from '../../../../src/kv/storage/store/format/key-layout.js';
 import type { GroupId } from '../../../../src/raft/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { groupsOf, rebuildsOf, type ShardMap } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import { newestMap } from '../../cluster/newest-map.js';
@@ -19,7 +19,7 @@ export type DiskFault = 'disk_stall' | 'disk_full' | 'sync_failure' | 'corruptio
 
 export interface DiskNemesisOptions {
   readonly scheduler: SimScheduler;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   readonly nodes: readonly SimNode[];
   /** Returns the last entry seen committed in the group. */
@@ -38,7 +38,7 @@ const isRecord = (row: Buffer): boolean => row[0] === Table.Record;
 export class DiskNemesis {
   readonly replacement: DiskReplacement;
   readonly #options: DiskNemesisOptions;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #rollback: DiskRollback;
   #victim: SimNode | null = null;
   #newestMap: ShardMap | null = null;
@@ -184,7 +184,7 @@ export class DiskNemesis {
     );
   }
 
-  #loseLogEnd(node: SimNode, random: SimRandom): void {
+  #loseLogEnd(node: SimNode, random: SeededRandom): void {
     const { restartWithin, trace } = this.#options;
     node.crash('kill');
     this.#victim = node;

@@ -3,7 +3,7 @@
  * replaced node counts as undamaged again, so it must serve, and the next node may be wiped.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { incarnationOf, rebuildsOf } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import { newestMap } from '../../cluster/newest-map.js';
@@ -12,7 +12,7 @@ import type { Trace } from '../../common/trace.js';
 
 interface DiskReplacementOptions {
   readonly scheduler: SimScheduler;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly nodes: readonly SimNode[];
   readonly trace: Trace;
 }

@@ -11,8 +11,8 @@
  * changes, a copy is only restored if all of the node's groups still have the configuration it was taken under.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { ConfState, GroupId, Replica } from '../../../../src/raft/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { PersistedState } from '../../../support/durable-log.js';
 import type { NodeCopy, SimNode } from '../../cluster/sim-node.js';
@@ -20,7 +20,7 @@ import type { Trace } from '../../common/trace.js';
 
 export interface DiskRollbackOptions {
   readonly scheduler: SimScheduler;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly nodes: readonly SimNode[];
   readonly trace: Trace;
   /** True if other faults cause membership changes. */

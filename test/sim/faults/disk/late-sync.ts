@@ -4,7 +4,7 @@
  * are synced.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
 import type { SimNode } from '../../cluster/sim-node.js';
@@ -15,7 +15,7 @@ export interface LateSyncOptions {
   readonly scheduler: SimScheduler;
   readonly network: SimNetwork;
   readonly nodes: readonly SimNode[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
   /** Cuts power and restarts the node later. */

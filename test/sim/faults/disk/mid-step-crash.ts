@@ -4,13 +4,13 @@
  * continuations or disk operations instead. They often hit startup, several times in a row.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { CrashPoint, SimNode } from '../../cluster/sim-node.js';
 
 export interface MidStepCrashOptions {
   readonly scheduler: SimScheduler;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly nodes: readonly SimNode[];
   /** Starts a node that is down. */
   readonly restart: (node: SimNode) => void;
@@ -21,7 +21,7 @@ const MAX_STARTS = 3;
 
 export class MidStepCrash {
   readonly #options: MidStepCrashOptions;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   #active = true;
 
   constructor(options: MidStepCrashOptions) {

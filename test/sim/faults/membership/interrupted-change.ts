@@ -6,8 +6,8 @@
  * leader must resume the change on its own, even if the group receives no writes.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { MessageType } from '../../../../src/raft/core/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
 import { dropMessages } from '../../../support/transport/raft-frames.js';
@@ -16,7 +16,7 @@ import type { ReplicaView } from '../../invariants/invariant.js';
 export interface InterruptedChangeOptions {
   readonly scheduler: SimScheduler;
   readonly network: Pick<SimNetwork, 'filterRaft'>;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly transferLeader: (view: ReplicaView, to?: string) => void;
   /** Crashes the leader's node and restarts it quickly. */
   readonly quickRestart: (view: ReplicaView) => void;
@@ -34,7 +34,7 @@ export class InterruptedChange {
   readonly #options: InterruptedChangeOptions;
   /** Enabled in only some runs, so that most changes finish and others can start. */
   readonly #deposesLeaders: boolean;
-  readonly #transfers: SimRandom;
+  readonly #transfers: SeededRandom;
   #nextMs = 0;
 
   constructor(options: InterruptedChangeOptions) {

@@ -6,8 +6,8 @@
  * Half the time, the leader is paused until the other side acknowledges a write, and is read from as it resumes.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { ConfState } from '../../../../src/raft/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
 import type { SimNode } from '../../cluster/sim-node.js';
@@ -18,7 +18,7 @@ export interface JointPartitionOptions {
   readonly scheduler: SimScheduler;
   readonly network: Pick<SimNetwork, 'heal' | 'split'>;
   readonly nodes: readonly Pick<SimNode, 'id'>[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   /** Pauses the node's process and returns a function that resumes it. */
   readonly pause: (node: string) => () => void;

@@ -8,9 +8,9 @@
  * damaged one as the only destination.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { AdminService, Result } from '../../../../src/kv/node/index.js';
 import type { GroupId } from '../../../../src/raft/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { ShardEntry } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import { newestMap } from '../../cluster/newest-map.js';
@@ -22,7 +22,7 @@ import type { ReplicaView } from '../../invariants/invariant.js';
 export interface MembershipNemesisOptions {
   readonly scheduler: SimScheduler;
   readonly nodes: readonly SimNode[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   /** True if a node may lose its disk in this run. */
   readonly losesData: boolean;
@@ -60,16 +60,16 @@ const RE_ADD_INTERVAL_MS = 500;
 
 export class MembershipNemesis {
   readonly #options: MembershipNemesisOptions;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   /** null if this run rebuilds no replicas. */
-  readonly #rebuilds: SimRandom | null;
+  readonly #rebuilds: SeededRandom | null;
   readonly #drainsExhaustively: boolean;
-  readonly #learnerDrains: SimRandom;
-  readonly #returns: SimRandom;
+  readonly #learnerDrains: SeededRandom;
+  readonly #returns: SeededRandom;
   /** Set if this run drains two nodes at once. Neither may then receive the other's replicas. */
-  readonly #pairs: SimRandom | null;
+  readonly #pairs: SeededRandom | null;
   /** null if this run re-adds no members. */
-  readonly #reAdds: SimRandom | null;
+  readonly #reAdds: SeededRandom | null;
   /** Retiring shards for which a membership change was already requested. */
   readonly #retiring = new Set<GroupId>();
   #drains = 0;
@@ -107,7 +107,7 @@ export class MembershipNemesis {
     else this.#change();
   }
 
-  #rebuild(random: SimRandom): void {
+  #rebuild(random: SeededRandom): void {
     const { scheduler, nodes, restart } = this.#options;
     // A rebuild needs a spare node.
     const late = nodes.find((node) => !node.started);
@@ -135,7 +135,7 @@ export class MembershipNemesis {
   }
 
   /** Removes and re-adds a paused member, which resumes with an outdated replica id. Returns false if skipped. */
-  #reAddMember(random: SimRandom): boolean {
+  #reAddMember(random: SeededRandom): boolean {
     const { nodes, scheduler } = this.#options;
     const shards = newestMap(nodes)?.shards.filter(({ members }) => members.length >= MIN_MEMBERS) ?? [];
     if (shards.length === 0 || scheduler.nowMs < this.#pausedUntilMs) return false;
@@ -217,7 +217,7 @@ export class MembershipNemesis {
     if (add.length + remove.length > 0) this.#requestChange(shard, add, remove, this.#random);
   }
 
-  #requestChange(shard: ShardEntry, add: string[], remove: string[], random: SimRandom): void {
+  #requestChange(shard: ShardEntry, add: string[], remove: string[], random: SeededRandom): void {
     const what = `change s${shard.id} by +${add} -${remove}`;
     this.#request(
       what,

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
+import { SeededRandom } from '../../../../src/seeded-random.js';
 import { SlotState } from '../../../../src/shardctrl/index.js';
 import { SimScheduler } from '../../../support/clock.js';
 import { Trace } from '../../common/trace.js';
@@ -25,7 +25,7 @@ function setup() {
     }) as unknown as ReplicaView;
   const outage = new ControllerOutage({
     scheduler,
-    random: new SimRandom(3),
+    random: new SeededRandom(3),
     trace: new Trace(scheduler, false),
     network: {
       filterRaft: (filter) => {

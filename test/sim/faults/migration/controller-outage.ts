@@ -6,8 +6,8 @@
  * Sometimes the Fence is delayed too. The slots must then stay frozen, since the Install could still succeed.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { KvCommand, KvResult, KvStateMachine } from '../../../../src/kv/storage/store/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { type ControllerStateMachine, SlotState } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
@@ -19,7 +19,7 @@ import { newestLeaderOf, type ReplicaView } from '../../invariants/invariant.js'
 export interface ControllerOutageOptions {
   readonly scheduler: SimScheduler;
   readonly network: Pick<SimNetwork, 'filterRaft' | 'delayRpc'>;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   /** Leaders whose process is not paused. */
   readonly leaders: () => readonly ReplicaView[];

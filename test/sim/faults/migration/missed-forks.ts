@@ -1,13 +1,13 @@
 /** Makes replicas miss their fork, as after a failed checkpoint. They then need a snapshot, or the split a new attempt. */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Forker } from '../../../../src/raft/runtime/forker.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { type Spy, spyOn } from '../../common/spy.js';
 
 /** One is drawn for each attempt at a split. */
 const MISS_PROBABILITIES = [0, 0, 0, 0.3, 0.3, 0.6, 1] as const;
 
-export function missedForks(random: SimRandom): Spy {
+export function missedForks(random: SeededRandom): Spy {
   const probabilities = new Map<number, number>();
   return spyOn(
     Forker.prototype,

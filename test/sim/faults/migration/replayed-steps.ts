@@ -6,7 +6,6 @@
  * Also proposes the expiry of keys in frozen slots, as a scan that started before the freeze would.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import {
   encodeCommand,
   isWrite,
@@ -14,6 +13,7 @@ import {
   type KvResult,
   type KvStateMachine,
 } from '../../../../src/kv/storage/store/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { containsSlot, type FreezeReceipt, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNode } from '../../cluster/sim-node.js';
@@ -24,7 +24,7 @@ import type { Fault } from '../catalog.js';
 export interface ReplayedStepsOptions {
   readonly scheduler: SimScheduler;
   readonly nodes: readonly Pick<SimNode, 'id' | 'clock'>[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly faults: ReadonlySet<Fault>;
   readonly leaders: () => readonly ReplicaView[];
   readonly trace: Trace;

@@ -3,15 +3,15 @@
  * It must recover the move's state from disk, and must not resume the copy from its predecessor's change cursor.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { Trace } from '../../common/trace.js';
 import { leaderOf, type ReplicaView } from '../../invariants/invariant.js';
 
 export interface RestartedLeaderOptions {
   readonly scheduler: SimScheduler;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
   /** Crashes a node and restarts it quickly. */

@@ -3,7 +3,7 @@
  * reaches the production limits.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { DRIVER_DEFAULTS, type DriverSettings } from '../../../../src/shardctrl/model/driver-settings.js';
 
 const PROBABILITY = 0.2;
@@ -13,7 +13,7 @@ const SMALL: Pick<DriverSettings, 'batchKeys' | 'batchBytes'> = { batchKeys: 8, 
 export class SmallBatches {
   readonly isEnabled: boolean;
 
-  constructor(random: SimRandom) {
+  constructor(random: SeededRandom) {
     this.isEnabled = random.chance(PROBABILITY);
   }
 

@@ -3,9 +3,9 @@
  * sender might. Only the slot digest can detect this.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Method, pack, unpack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import { decodeCommand, encodeCommand } from '../../../../src/kv/storage/store/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { HEADER_BYTES, requestedMethod } from '../../../support/transport/rpc-frames.js';
 
 interface PageRequest {
@@ -14,7 +14,7 @@ interface PageRequest {
 }
 
 /** Returns the frame with one record removed, or null unless it carries a non-empty page. */
-export function tornPage(frame: Uint8Array, random: SimRandom): Uint8Array | null {
+export function tornPage(frame: Uint8Array, random: SeededRandom): Uint8Array | null {
   if (requestedMethod(frame) !== Method.Page) return null;
   const request = unpack(Buffer.from(frame.subarray(HEADER_BYTES))) as PageRequest;
   const [first, ...behind] = request.commands;

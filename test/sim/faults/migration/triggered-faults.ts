@@ -8,8 +8,8 @@
  *   late_install         the Install arrives after the pause budget has run out
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SlotRanges } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
@@ -23,7 +23,7 @@ import type { Fault } from '../catalog.js';
 interface TriggeredFaultsOptions {
   readonly scheduler: SimScheduler;
   readonly network: SimNetwork;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly faults: ReadonlySet<Fault>;
   readonly leaders: () => readonly ReplicaView[];
   /** Transfers leadership to a random member. */
@@ -71,9 +71,9 @@ const TRANSFER_INTERVAL_MS = 4_000;
 
 export class TriggeredFaults {
   readonly #options: TriggeredFaultsOptions;
-  readonly #random: SimRandom;
-  readonly #lists: SimRandom;
-  readonly #shortLived: SimRandom;
+  readonly #random: SeededRandom;
+  readonly #lists: SeededRandom;
+  readonly #shortLived: SeededRandom;
   readonly #trafficProbability: number;
   readonly #transferProbability: number;
   readonly #resetProbability: number;

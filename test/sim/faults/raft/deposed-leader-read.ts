@@ -9,7 +9,7 @@
  * time a non-member is isolated with it and forwards the read.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
 import type { SimNode } from '../../cluster/sim-node.js';
@@ -20,7 +20,7 @@ export interface DeposedLeaderReadOptions {
   readonly scheduler: SimScheduler;
   readonly network: Pick<SimNetwork, 'heal' | 'split'>;
   readonly nodes: readonly Pick<SimNode, 'id' | 'node'>[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
   /** Reads the keys (null: some keys of the shard) through this node only. */
@@ -42,7 +42,7 @@ const FORWARD_MS = 20;
 
 export class DeposedLeaderRead {
   readonly #options: DeposedLeaderReadOptions;
-  readonly #transfers: SimRandom;
+  readonly #transfers: SeededRandom;
   #deposed: ReplicaView | null = null;
   #cut = false;
   /** The non-member isolated with the leader, if any. */

@@ -4,7 +4,7 @@
  * rejoin if the leader learns of the higher term (Raft dissertation, section 9.6).
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
 import type { SimNode } from '../../cluster/sim-node.js';
@@ -15,7 +15,7 @@ export interface IsolatedCandidateOptions {
   readonly scheduler: SimScheduler;
   readonly network: Pick<SimNetwork, 'heal' | 'isolate'>;
   readonly nodes: readonly Pick<SimNode, 'id' | 'clock'>[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
 }

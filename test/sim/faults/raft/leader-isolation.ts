@@ -3,7 +3,7 @@
  * produces the schedules that expose a non-durable vote (two leaders in one term) and figure 8 of the Raft paper.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
 import type { SimNode } from '../../cluster/sim-node.js';
@@ -14,7 +14,7 @@ export interface LeaderIsolationOptions {
   readonly scheduler: SimScheduler;
   readonly network: SimNetwork;
   readonly nodes: readonly SimNode[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
   /** Writes some of the shard's keys through this node only. */

@@ -9,9 +9,9 @@
  *   heartbeats  Followers get only entries. That must neither count as silence nor confirm reads.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { isAcceptance, MessageType } from '../../../../src/raft/core/index.js';
 import type { Message } from '../../../../src/raft/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
 import { dropMessages, hasEntries } from '../../../support/transport/raft-frames.js';
@@ -23,7 +23,7 @@ export interface MessageDropOptions {
   readonly scheduler: SimScheduler;
   readonly network: Pick<SimNetwork, 'filterRaft' | 'heal' | 'isolate'>;
   readonly nodes: readonly Pick<SimNode, 'id'>[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
   /** Writes keys of the shard through this node only. */

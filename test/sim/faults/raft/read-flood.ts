@@ -1,5 +1,5 @@
 /** The `read_flood` fault: sends a replica more concurrent reads than it may queue. */
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import { MAX_READS } from '../../invariants/replication/bounded-queues.js';
@@ -7,7 +7,7 @@ import { MAX_READS } from '../../invariants/replication/bounded-queues.js';
 const READS = MAX_READS + 2_000;
 const IGNORE = { ready: (): void => {}, rejected: (): void => {} };
 
-export function floodWithReads(node: SimNode, random: SimRandom, trace: Trace): void {
+export function floodWithReads(node: SimNode, random: SeededRandom, trace: Trace): void {
   const host = node.node?.host;
   const groups = host?.groups() ?? [];
   if (host === undefined || groups.length === 0) return;

@@ -1,7 +1,7 @@
 /** Slows one node at a time, for long enough that it gives up its leaderships amid the other faults. */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { RESOURCES } from '../../../../src/kv/cluster/peers/delay-meter.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimNetwork } from '../../../support/network.js';
 import { slowMachine } from '../../../support/slow-machine.js';
 import type { SimNode } from '../../cluster/sim-node.js';
@@ -9,7 +9,7 @@ import type { Trace } from '../../common/trace.js';
 
 interface SlowMemberOptions {
   readonly network: SimNetwork;
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
 }
 

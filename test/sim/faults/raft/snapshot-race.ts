@@ -7,8 +7,8 @@
  * wrongly discarded are not resent.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { Progress, Replica } from '../../../../src/raft/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
 import type { SimNode } from '../../cluster/sim-node.js';
@@ -19,7 +19,7 @@ export interface SnapshotRaceOptions {
   readonly scheduler: SimScheduler;
   readonly network: SimNetwork;
   readonly nodes: readonly SimNode[];
-  readonly random: SimRandom;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
 }

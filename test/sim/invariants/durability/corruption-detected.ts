@@ -3,10 +3,10 @@
  * rarely hits the last batch, where damage is easiest to mistake for a torn tail.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { GroupId, RecoveredGroup } from '../../../../src/raft/index.js';
 import { LogCorruptError } from '../../../../src/raft/log/index.js';
 import { BATCH_HEADER_BYTES, segmentOfName } from '../../../../src/raft/log/segments/record-codec.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { DiskCopy } from '../../../support/disk.js';
 import { recoverFrom } from '../../../support/sim-log.js';
 import { groupName } from '../invariant.js';
@@ -17,7 +17,7 @@ type Recovered = ReadonlyMap<GroupId, RecoveredGroup>;
  * Flips one bit in the last batch and one at random. Returns the violation, or null. May report a false violation while
  * the log has unsynced data.
  */
-export function checkCorruptionDetected(copy: DiskCopy, random: SimRandom): string | null {
+export function checkCorruptionDetected(copy: DiskCopy, random: SeededRandom): string | null {
   const names = [...copy.keys()].sort();
   const usedBytes = (name: string): number => copy.get(name)!.findLastIndex((byte) => byte !== 0) + 1;
   const [last, any] = [names.at(-1)!, random.pick(names)];
@@ -36,7 +36,7 @@ export function checkCorruptionDetected(copy: DiskCopy, random: SimRandom): stri
 }
 
 /** Cuts off, zeroes and deletes the end of a log that has its end mark. Returns the violation, or null. */
-export function checkLostEndDetected(synced: DiskCopy, random: SimRandom): string | null {
+export function checkLostEndDetected(synced: DiskCopy, random: SeededRandom): string | null {
   const last = [...synced.keys()]
     .filter((name) => segmentOfName(name) !== null)
     .sort()
@@ -58,7 +58,7 @@ export function checkLostEndDetected(synced: DiskCopy, random: SimRandom): strin
   return null;
 }
 
-function recoverUnlessCorrupt(copy: DiskCopy, random: SimRandom): Recovered | null {
+function recoverUnlessCorrupt(copy: DiskCopy, random: SeededRandom): Recovered | null {
   try {
     return recoverFrom(copy, random);
   } catch (error) {

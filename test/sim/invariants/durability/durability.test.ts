@@ -1,6 +1,6 @@
 /** Shows each durability invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import { SeededRandom } from '../../../../src/seeded-random.js';
 import { SimDisk } from '../../../support/disk.js';
 import { DurableLog } from '../../../support/durable-log.js';
 import { check, view } from '../stubs.js';
@@ -79,7 +79,7 @@ describe('AppliedIsDurable', () => {
 
 describe('checkPowerCut', () => {
   it('detects a log that would not open, without changing the disk', () => {
-    const random = new SimRandom(1);
+    const random = new SeededRandom(1);
     const disk = new SimDisk({ random });
     expect(checkPowerCut(disk, new DurableLog(), random)).toBeNull();
     expect(disk.list()).toEqual([]);

@@ -3,8 +3,8 @@
  * copies, at moments that real power cuts rarely hit, such as the first syncs of a new log.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { LogCorruptError } from '../../../../src/raft/log/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { SimDisk } from '../../../support/disk.js';
 import type { DurableLog } from '../../../support/durable-log.js';
 import { recoverFrom } from '../../../support/sim-log.js';
@@ -16,7 +16,7 @@ export const CHECKED_NEW_LOGS = 0.25;
 export const INITIAL_SYNCS = 4;
 
 /** Returns the violation, or null. */
-export function checkPowerCut(disk: SimDisk, durable: DurableLog, random: SimRandom): string | null {
+export function checkPowerCut(disk: SimDisk, durable: DurableLog, random: SeededRandom): string | null {
   try {
     const found = recoverFrom(disk.randomCrashCopy(random), random);
     for (const [group, { corruption }] of found)

@@ -2,7 +2,7 @@
  * Checks that no TTL is shortened, whatever the wall clocks do. Cluster time may fall behind true time, which lengthens
  * TTLs. Once a write with a TTL has been timestamped with some lag, however, its shard's clock must not make up for it.
  */
-import { ProposalClock } from '../../../../src/kv/cluster/map/proposal-clock.js';
+import { ProposalClock } from '../../../../src/kv/cluster/time/proposal-clock.js';
 import { decodeCommand, encodeCommand, hasTtl, KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
 import { beforeCall, withSpies } from '../../common/spy.js';

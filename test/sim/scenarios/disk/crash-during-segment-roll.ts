@@ -3,7 +3,7 @@
  * has recovered, no power cut may bring the half-finished segment back.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { SEGMENT_BYTES } from '../../../support/sim-log.js';
 import type { CrashPoint, SimNode } from '../../cluster/sim-node.js';
 import { leaderOf } from '../../invariants/invariant.js';
@@ -23,7 +23,7 @@ const POWER_CUTS = 3;
 
 export const crashDuringSegmentRoll: Scenario = { randomLabel: 'deaths amid a roll', probability: 0.1, play };
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   const { cluster } = context;
   const shards = shardsWithKeys(context).filter(({ members }) => members.length > 1);
   if (shards.length === 0) return;
@@ -38,7 +38,7 @@ async function play(context: ScenarioContext, random: SimRandom): Promise<void> 
 }
 
 /** Leaves the node running. Returns false if it started no segment. */
-async function crashTwice({ until }: ScenarioContext, node: SimNode, random: SimRandom): Promise<boolean> {
+async function crashTwice({ until }: ScenarioContext, node: SimNode, random: SeededRandom): Promise<boolean> {
   node.crashAt(crashPoint('power-cut', random.int(1, random.pick(ROLL_CHANGES))));
   const died = await until(() => !node.up, CRASH_TIMEOUT_MS);
   node.crashAt(crashPoint('kill', random.pick(CLEANUP_CHANGES)));

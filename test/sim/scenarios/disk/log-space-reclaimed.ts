@@ -4,8 +4,8 @@
  * return.
  */
 import type { KvRequest } from '../../../../src/kv/api/index.js';
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { RecordType, recordsOf } from '../../../../src/raft/log/segments/record-codec.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { ControllerStateMachine } from '../../../../src/shardctrl/index.js';
 import type { DiskCopy } from '../../../support/disk.js';
 import { recoverFrom, SEGMENT_BYTES } from '../../../support/sim-log.js';
@@ -32,7 +32,7 @@ const SETTLE_MS = 200;
 
 export const logSpaceReclaimed: Scenario = { randomLabel: 'busy and idle', probability: 0.25, play };
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   const [busy, idle] = random.shuffle(shardsWithKeys(context));
   if (busy === undefined || idle === undefined) return;
   const { key, members } = busy;
@@ -71,7 +71,7 @@ async function inRounds(
 async function prepareIdleShard(
   context: ScenarioContext,
   { id, key, members }: ShardWithKeys,
-  random: SimRandom,
+  random: SeededRandom,
 ): Promise<void> {
   const entryNode = random.pick(members);
   const compacting = put(key, 2 * entryNode.raft.snapshotLogBytes);
@@ -101,13 +101,17 @@ function copiesOf(group: number, batch: Uint8Array): number {
   return records.filter((record) => record.type === RecordType.Moved && record.group === group).length;
 }
 
-async function checkSpaceReclaimed({ fail, until }: ScenarioContext, node: SimNode, random: SimRandom): Promise<void> {
+async function checkSpaceReclaimed(
+  { fail, until }: ScenarioContext,
+  node: SimNode,
+  random: SeededRandom,
+): Promise<void> {
   if (!(await until(() => waste(node.logFiles(), random) === null, CLEANUP_MS)))
     fail(`the log of ${node.id} ${waste(node.logFiles(), random)}`);
 }
 
 /** Describes excessive disk usage, or returns null. */
-function waste(files: DiskCopy, random: SimRandom): string | null {
+function waste(files: DiskCopy, random: SeededRandom): string | null {
   const usedBytes = [...files.values()].reduce((sum, file) => sum + file.length, 0);
   const beyondBytes = usedBytes - WASTED_SEGMENTS * SEGMENT_BYTES;
   if (beyondBytes <= 0) return null;

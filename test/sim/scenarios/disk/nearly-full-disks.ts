@@ -3,7 +3,7 @@
  * deletes must always work.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { shardName } from '../../../../src/shardctrl/index.js';
 import { areConnected } from '../../cluster/connections.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
@@ -28,7 +28,7 @@ const TIMEOUT_MS = 200;
 
 export const nearlyFullDisks: Scenario = { randomLabel: 'nearly full', probability: 0.07, play };
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   const shards = shardsWithKeys(context);
   if (shards.length === 0) return;
   const shard = random.pick(shards);

@@ -3,7 +3,7 @@
  * disk is full, and the shard must regain its size afterwards without reusing the replica's id.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { groupOf, hasReplicaOn, shardName } from '../../../../src/shardctrl/index.js';
 import { awaited, get, put, remove, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
 import { awaitSettled, isFaultTolerant, MIN_MEMBERS, mapOf } from '../helpers/membership.js';
@@ -18,7 +18,7 @@ const STAYS_AWAY_MS = 6_000;
 
 export const outgrownDisk: Scenario = { randomLabel: 'outgrown disk', probability: 0.1, play };
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   const shards = shardsWithKeys(context).filter(({ members }) => members.length >= MIN_MEMBERS);
   if (shards.length === 0 || !isFaultTolerant(context)) return;
   const { id, key, members } = random.pick(shards);

@@ -3,8 +3,8 @@
  * truncated in the middle of that batch (Raft dissertation, section 3.5) and must still recover.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { MessageType } from '../../../../src/raft/core/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { dropMessages } from '../../../support/transport/raft-frames.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import { groupName } from '../../invariants/invariant.js';
@@ -20,7 +20,7 @@ export const truncatedBatch: Scenario = { randomLabel: 'half a batch is kept', p
 /** Each entry has to fill a message. */
 const MAX_MESSAGE_BYTES = 5_000;
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   const { cluster, fail, network, until } = context;
   const shards = healthyShards(context, 3);
   if (shards.length === 0) return;

@@ -3,8 +3,8 @@
  * stop returning it, and the shard must recover once there is space.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { SIM_EPOCH_MS } from '../../../support/clock.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { awaited, contextOf, get, put, remove, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
@@ -22,7 +22,7 @@ const TIMEOUT_MS = 200;
 
 export const expiryOnFullDisks: Scenario = { randomLabel: 'overdue on full disks', probability: 0.1, play };
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   const shards = shardsWithKeys(context);
   if (shards.length === 0 || !clocksAreAccurate(context)) return;
   const { key, members, otherKey } = random.pick(shards);

@@ -2,7 +2,7 @@
  * Sets wall clocks far from true time: one while another node is away, one across a restart of all nodes, or all of them.
  * Keys that are written meanwhile and afterwards must live for their TTL, and not much longer.
  */
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { awaited, get, put, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
@@ -18,7 +18,7 @@ const LATE_MS = 3_500;
 
 export const wrongClocks: Scenario = { randomLabel: 'wrong clocks', probability: 0.3, play };
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   const { cluster, fail, until } = context;
   const shards = shardsWithKeys(context).filter(({ members }) => members.length >= 3);
   if (shards.length === 0) return;

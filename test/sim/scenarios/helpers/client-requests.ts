@@ -1,7 +1,7 @@
 /** Helpers for sending client requests from a scenario and waiting for their results. */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { QuorateClient } from '../../../../src/kv/client/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { containsSlot, type ShardEntry, type ShardMap, slotOfKey } from '../../../../src/shardctrl/index.js';
 import { RECOVERY_TIMEOUT_MS, type RunContext } from '../../cluster/run-context.js';
 import type { ScenarioContext } from '../scenario.js';
@@ -13,7 +13,7 @@ const NAMES = 300;
 
 export const endpointsOf = ({ nodes }: ShardMap): string[] => nodes.map(({ id }) => `http://${id}:80`);
 
-export const clientOf = ({ http }: ScenarioContext, map: ShardMap, random: SimRandom): QuorateClient =>
+export const clientOf = ({ http }: ScenarioContext, map: ShardMap, random: SeededRandom): QuorateClient =>
   http.client({ endpoints: endpointsOf(map), timeoutMs: REQUEST_TIMEOUT_MS, direct: false, random });
 
 /** Returns `count` keys that the shard owns, or fewer if it has very few slots. */

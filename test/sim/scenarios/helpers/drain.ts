@@ -3,9 +3,9 @@
  * replica.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import type { NodeId } from '../../../../src/raft/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { groupsOf, type ShardMap } from '../../../../src/shardctrl/index.js';
 import { requestedMethod } from '../../../support/transport/rpc-frames.js';
 import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
@@ -23,7 +23,7 @@ export function canSpareANode(run: RunContext): boolean {
 }
 
 /** Calls `watch` repeatedly during the drain. */
-export async function drain(run: RunContext, id: NodeId, random: SimRandom, watch = (): void => {}): Promise<void> {
+export async function drain(run: RunContext, id: NodeId, random: SeededRandom, watch = (): void => {}): Promise<void> {
   const { cluster, fail, network, until } = run;
   if ((await tryAdmin(run, (admin) => admin.removeNode({ id }, TIMEOUT_MS))) === null) return;
   const unsubscribe = random.chance(DELAY_PROBABILITY) ? delayRemovalCheck(run, id) : () => {};

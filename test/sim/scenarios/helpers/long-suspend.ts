@@ -1,15 +1,15 @@
 /** Helpers for retrying a write after its idempotency record has expired. */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { HttpSend } from '../../../../src/kv/client/index.js';
 import { IDEMPOTENCY_TTL_MS } from '../../../../src/kv/storage/store/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { ScenarioContext } from '../scenario.js';
 
 /**
  * Simulates suspending all hosts for longer than idempotency records live, and returns the duration. Only the wall
  * clocks jump, so no simulated time passes. A node started afterwards does not get the jump.
  */
-export function suspendAllHosts({ cluster }: ScenarioContext, random: SimRandom): number {
+export function suspendAllHosts({ cluster }: ScenarioContext, random: SeededRandom): number {
   const sleptMs = Math.round(IDEMPOTENCY_TTL_MS * random.between(1.2, 6));
   for (const { clock } of cluster.nodes) clock?.jumpWall(sleptMs);
   return sleptMs;

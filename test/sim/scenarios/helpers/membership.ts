@@ -1,8 +1,8 @@
 /** Queries and admin requests for scenarios that change membership. */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { AdminService, Result } from '../../../../src/kv/node/index.js';
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { type ShardMap, shardName } from '../../../../src/shardctrl/index.js';
 import { callAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { hostsOf, newestMap } from '../../cluster/newest-map.js';
@@ -55,7 +55,7 @@ export const change = async (run: RunContext, shard: GroupId, add: NodeId[], rem
   awaitSettled(run, `${shardName(shard)} was changed by +${add} -${remove}`);
 
 /** Returns a node that can join the shard, removing a member first if necessary. null if that fails. */
-export async function findNonMember(run: RunContext, shard: GroupId, random: SimRandom): Promise<NodeId | null> {
+export async function findNonMember(run: RunContext, shard: GroupId, random: SeededRandom): Promise<NodeId | null> {
   const nonMembers = nonMembersOf(run, shard);
   if (nonMembers.length > 0) return random.pick(nonMembers);
   const node = random.pick(membersOf(run, shard));

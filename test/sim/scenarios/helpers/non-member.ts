@@ -1,7 +1,7 @@
 /** Sends requests through a node that has no replica of the shard and so depends on leader hints. */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { HttpRequest } from '../../../../src/kv/client/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import type { ShardEntry } from '../../../../src/shardctrl/index.js';
 import type { ScenarioContext } from '../scenario.js';
 import { complete, REQUEST_TIMEOUT_MS } from './client-requests.js';
@@ -14,7 +14,7 @@ export interface NonMember {
 }
 
 /** Picks a shard and a node outside it, or returns null. */
-export function pickNonMember(context: ScenarioContext, random: SimRandom): NonMember | null {
+export function pickNonMember(context: ScenarioContext, random: SeededRandom): NonMember | null {
   const map = healthyMap(context);
   if (map === null) return null;
   const nonMembers = map.shards

@@ -1,6 +1,6 @@
 /** Helpers for the smallest possible plan: moving one slot with a few keys. */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { containsSlot, formatSlots, shardName } from '../../../../src/shardctrl/index.js';
 import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { newestMap } from '../../cluster/newest-map.js';
@@ -18,7 +18,7 @@ export interface SlotMove {
 /** Picks two shards and writes the keys. Returns null if there are too few shards or a write fails. */
 export async function prepareMove(
   context: ScenarioContext,
-  random: SimRandom,
+  random: SeededRandom,
   keys: number,
   sizeBytes: number,
 ): Promise<SlotMove | null> {

@@ -1,7 +1,7 @@
 /** Writes keys into a single slot, as test data for a scenario. */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { PutOptions } from '../../../../src/kv/client/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { containsSlot, type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { ScenarioContext } from '../scenario.js';
 
@@ -13,16 +13,16 @@ const TAGS: readonly string[] = Array.from({ length: 300 }, (_, i) => `{scene${i
 export class SlotWriter {
   readonly slot: number;
   readonly #context: ScenarioContext;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #tag: string;
 
   /** Returns a writer for one of the slots, or null if no hash tag maps to them. */
-  static into(context: ScenarioContext, slots: SlotRanges, random: SimRandom): SlotWriter | null {
+  static into(context: ScenarioContext, slots: SlotRanges, random: SeededRandom): SlotWriter | null {
     const tag = TAGS.find((name) => containsSlot(slots, slotOfKey(Buffer.from(name))));
     return tag === undefined ? null : new SlotWriter(context, tag, random);
   }
 
-  private constructor(context: ScenarioContext, tag: string, random: SimRandom) {
+  private constructor(context: ScenarioContext, tag: string, random: SeededRandom) {
     this.slot = slotOfKey(Buffer.from(tag));
     this.#context = context;
     this.#random = random;

@@ -3,8 +3,8 @@
  * object to that, because it lets a request with an unknown outcome take effect at any later time.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { requestedMethod } from '../../../support/transport/rpc-frames.js';
 import { GUARDED_RELEASES, LATE_WRITES, type LateCase, stateOf } from '../../../workloads/late-requests.js';
 import { type PlainRequest, withTimeout } from '../../../workloads/plain-client.js';
@@ -19,7 +19,7 @@ const COMMIT_MS = 300;
 /** Resolves when the client has given up on the request, to a function that resolves when the request has arrived. */
 type Delay = (request: PlainRequest, node: string) => Promise<() => Promise<unknown>>;
 
-async function play(context: ScenarioContext, random: SimRandom, cases: Record<string, LateCase>, delay: Delay) {
+async function play(context: ScenarioContext, random: SeededRandom, cases: Record<string, LateCase>, delay: Delay) {
   for (const [name, prepare] of Object.entries(cases)) {
     const shards = healthyShards(context, 2);
     if (shards.length === 0) return;

@@ -3,8 +3,8 @@
  * members' zone is the most loaded node. Failure domains must take priority over load.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { groupOf, type MemberChange, type ShardMap } from '../../../../src/shardctrl/index.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import { groupName } from '../../invariants/invariant.js';
@@ -17,7 +17,7 @@ export const drainAcrossZones: Scenario = { randomLabel: 'a drain among neighbou
 
 type Label = 'host' | 'zone';
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   if (!canSpareANode(context)) return;
   const shard = mapOf(context).shards[0]!.id;
   // The planner needs at least two destinations to choose from.

@@ -1,6 +1,6 @@
 /** Creates a shard that avoids all nodes except its members, then drains a member. The drain must still finish. */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { MIN_WEIGHT, shardName } from '../../../../src/shardctrl/index.js';
 import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
@@ -15,7 +15,7 @@ export const drainToAvoidedNode: Scenario = {
   play,
 };
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   if (!canSpareANode(context) || !(await restartDrivers(context))) return;
   const { nodes, shards } = mapOf(context);
   const ids = random.shuffle(nodes.map(({ id }) => id));

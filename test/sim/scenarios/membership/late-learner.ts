@@ -3,9 +3,9 @@
  * must be removed even though no change refers to it any more.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { shardName } from '../../../../src/shardctrl/index.js';
 import { bodyOf, requestedMethod } from '../../../support/transport/rpc-frames.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
@@ -29,7 +29,7 @@ const LEARNER_TIMEOUT_MS = 1_000;
 const LATE_MS = 3_000;
 const ARRIVAL_MS = 50;
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   const { cluster, fail, until } = context;
   if (!isFaultTolerant(context)) return;
   const { id, members } = random.pick(mapOf(context).shards);

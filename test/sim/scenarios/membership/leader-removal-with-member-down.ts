@@ -1,6 +1,6 @@
 /** Removes a shard's leader while another member is down. A quorum remains, so the change must not wait for it. */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { CONTROLLER_GROUP, shardName } from '../../../../src/shardctrl/index.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import { newestLeaderOf } from '../../invariants/invariant.js';
@@ -25,7 +25,7 @@ export const leaderRemovalWithMemberDown: Scenario = {
 /** Probability of crashing the first other voter, which a naive transfer would choose. */
 const FIRST_VOTER_PROBABILITY = 0.7;
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   const { cluster, fail, until } = context;
   const { id, members } = random.pick(mapOf(context).shards);
   const add = random.shuffle(nonMembersOf(context, id)).slice(0, 1);

@@ -2,8 +2,8 @@
  * Pins a shard's leader while a member is removed, and again while it is re-added. The pin must survive each change.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { groupOf, shardName } from '../../../../src/shardctrl/index.js';
 import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import {
@@ -19,7 +19,7 @@ import type { Scenario, ScenarioContext } from '../scenario.js';
 
 export const pinnedLeader: Scenario = { randomLabel: 'a leader is named amid a change', probability: 0.04, play };
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   const { id, members } = random.pick(mapOf(context).shards);
   if (!isFaultTolerant(context) || members.length < MIN_MEMBERS) return;
   const { node } = random.pick(members);
@@ -32,7 +32,7 @@ async function pinDuringChange(
   shard: GroupId,
   add: NodeId[],
   remove: NodeId[],
-  random: SimRandom,
+  random: SeededRandom,
 ): Promise<boolean> {
   const [, ...others] = membersOf(context, shard).filter((node) => !remove.includes(node));
   const preferred = random.pick(others);

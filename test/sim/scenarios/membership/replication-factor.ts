@@ -3,7 +3,7 @@
  * node is spare, a member is being replaced meanwhile, and the plan must not take the end of that change for its own.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { activeNodes, isMember, shardName } from '../../../../src/shardctrl/index.js';
 import { healthyMap } from '../helpers/healthy-map.js';
 import { awaitSettled, beginChange } from '../helpers/membership.js';
@@ -12,7 +12,7 @@ import type { Scenario, ScenarioContext } from '../scenario.js';
 
 export const replicationFactor: Scenario = { randomLabel: 'replication factor', probability: 0.1, play };
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   const map = healthyMap(context);
   if (map === null) return;
   const shard = random.pick(map.shards);

@@ -3,9 +3,9 @@
  * only briefly unreachable, so the change must still complete.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { DRIVER_DEFAULTS, groupOf, shardName } from '../../../../src/shardctrl/index.js';
 import { requestedMethod } from '../../../support/transport/rpc-frames.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
@@ -25,7 +25,7 @@ const MISSED = 3;
 /** Long enough for the request to time out. */
 const UNANSWERED_MS = DRIVER_DEFAULTS.callTimeoutMs + 700;
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   if (!isFaultTolerant(context)) return;
   const { id } = random.pick(mapOf(context).shards);
   const learner = await findNonMember(context, id, random);

@@ -3,7 +3,7 @@
  * been repaired may be left without a majority.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { groupName, groupOf, groupsOf, hasMajority, nodesOf } from '../../../../src/shardctrl/index.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import { put, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
@@ -15,7 +15,7 @@ export const stopOfRequiredNode: Scenario = { randomLabel: 'stop of a required n
 /** Enough to move a replica of every group on slow disks. */
 const REPAIR_MS = 120_000;
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   const { cluster, fail, until, trace } = context;
   const map = mapOf(context);
   if (!isFaultTolerant(context) || map.nodes.length <= MIN_MEMBERS) return;

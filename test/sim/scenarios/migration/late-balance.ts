@@ -4,8 +4,8 @@
  */
 
 import type { PlanView } from '../../../../src/kv/api/index.js';
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import {
   CONTROLLER_GROUP,
   containsSlot,
@@ -33,7 +33,7 @@ const READS_MS = 50;
 const LATE_MS = 1_500;
 const LIMITS = { dry_run: false, max_pause_ms: TIMEOUT_MS };
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   const { cluster, fail, network, until } = context;
   const owners = mapOf(context).shards.filter(({ slots }) => slots.length > 0);
   if (!isFaultTolerant(context) || owners.length < 2) return;

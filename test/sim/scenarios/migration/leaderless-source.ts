@@ -3,9 +3,9 @@
  * The move must continue afterwards, even if the next leader is a node that rejected the request.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { MessageType } from '../../../../src/raft/core/index.js';
 import type { Message } from '../../../../src/raft/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { firstSlots, formatSlots, includesSlots, shardName } from '../../../../src/shardctrl/index.js';
 import { dropMessages } from '../../../support/transport/raft-frames.js';
 import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
@@ -47,7 +47,7 @@ export const leaderlessSource: Scenario = {
   },
 };
 
-function disruptLeader({ cluster, network, scheduler }: ScenarioContext, group: number, random: SimRandom): void {
+function disruptLeader({ cluster, network, scheduler }: ScenarioContext, group: number, random: SeededRandom): void {
   const leader = newestLeaderOf(cluster.replicas(), group);
   if (leader === undefined) return;
   const transfers = random.chance(TRANSFER_PROBABILITY);

@@ -4,8 +4,8 @@
  * takes five members, so the heartbeats are inspected directly.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { type Message, MessageType } from '../../../../src/raft/core/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { dropMessages } from '../../../support/transport/raft-frames.js';
 import { groupName, type ReplicaView } from '../../invariants/invariant.js';
 import { pauseLeader, type StaleLeader, writeAtSuccessor } from '../helpers/depose-leader.js';
@@ -49,7 +49,7 @@ export const deposedLeaderHeartbeats: Scenario = {
 async function delayVotes(
   { cluster, network, until }: ScenarioContext,
   { id, leader, followers }: HealthyShard,
-  random: SimRandom,
+  random: SeededRandom,
 ): Promise<StaleLeader | null> {
   const transferee = random.pick(followers);
   const { term } = leader.replica;

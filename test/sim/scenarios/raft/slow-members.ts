@@ -1,7 +1,7 @@
 /** A slow leader must give way and not return while it is slow. If all nodes are equally slow, leaders must stay. */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { RESOURCES } from '../../../../src/kv/cluster/peers/delay-meter.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { shardName } from '../../../../src/shardctrl/index.js';
 import { slowMachine } from '../../../support/slow-machine.js';
 import { newestMap } from '../../cluster/newest-map.js';
@@ -16,7 +16,7 @@ const OBSERVE_MS = 20_000;
 const WRITE_INTERVAL_MS = 500;
 
 /** Slows a shard's leader or all nodes, and keeps writing to the shard. Returns null if the cluster is unsuitable. */
-function begin(context: ScenarioContext, random: SimRandom, whom: 'leader' | 'all') {
+function begin(context: ScenarioContext, random: SeededRandom, whom: 'leader' | 'all') {
   const { cluster, network, scheduler, trace } = context;
   const shards = healthyShards(context, 3);
   if (shards.length === 0) return null;

@@ -3,8 +3,8 @@
  * reflect that write. The `deposed_leader_read` fault covers only reads.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { QuorateClient } from '../../../../src/kv/client/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { complete, REQUEST_TIMEOUT_MS } from '../helpers/client-requests.js';
 import { pauseLeader, writeAtSuccessor } from '../helpers/depose-leader.js';
 import { healthyShards } from '../helpers/healthy-shards.js';
@@ -17,7 +17,7 @@ const NAME = 'news';
 /** Long enough to respond from local state, too short to step down. */
 const ISOLATION_MS = 200;
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   const { fail, http, network, scheduler } = context;
   const shards = healthyShards(context, 3);
   if (shards.length === 0) return;

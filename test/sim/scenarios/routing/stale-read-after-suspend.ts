@@ -2,7 +2,7 @@
  * Suspends a follower during a write and delivers a bounded stale read as it resumes, before its next tick. Its
  * monotonic clock shows recent leader contact, but it must not serve its old state.
  */
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { dropInbound } from '../helpers/depose-leader.js';
 import { healthyShards } from '../helpers/healthy-shards.js';
 import { SlotWriter } from '../helpers/slot-writer.js';
@@ -19,7 +19,7 @@ const DELIVERY_MS = 100;
 /** Long enough to respond from local state. */
 const ISOLATION_MS = 200;
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   const { cluster, network, scheduler, until } = context;
   const shards = healthyShards(context, 3);
   if (shards.length === 0) return;

@@ -3,8 +3,8 @@
  * age of its state, not by its last contact with the leader.
  */
 
-import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { MessageType } from '../../../../src/raft/core/index.js';
+import type { SeededRandom } from '../../../../src/seeded-random.js';
 import { dropMessages } from '../../../support/transport/raft-frames.js';
 import { healthyShards } from '../helpers/healthy-shards.js';
 import { SlotWriter } from '../helpers/slot-writer.js';
@@ -19,7 +19,7 @@ const LATER_MS = 2_500;
 /** Long enough to try every member. */
 const ISOLATION_MS = 3_000;
 
-async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+async function play(context: ScenarioContext, random: SeededRandom): Promise<void> {
   const { network, scheduler, until } = context;
   const shards = healthyShards(context, 3);
   if (shards.length === 0) return;

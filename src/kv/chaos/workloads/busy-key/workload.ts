@@ -1,6 +1,7 @@
 /** Bursts of transactions across shards that all name one counter, so that they share commits and contend for its lock. */
+
+import type { SeededRandom } from '../../../../seeded-random.js';
 import type { GetResult, IncrResult, ListedKey, QuorateClient } from '../../../client/index.js';
-import type { SimRandom } from '../../support/random.js';
 import {
   type Call,
   type CheckEnvironment,
@@ -56,14 +57,14 @@ export function busyKey(env: Environment): WorkloadRun {
   let hasText = false;
   let requests = 0;
 
-  function drawComparison(random: SimRandom): Comparison {
+  function drawComparison(random: SeededRandom): Comparison {
     if (random.chance(0.2)) return { exists: random.chance(0.6) };
     // A value that is ahead holds only after other transactions of the burst, which may be in the same commit.
     if (random.chance(0.5)) return { value: seen.at(-1)!.value + random.int(0, 2) };
     return { revision: (random.chance(0.5) ? seen.at(-1)! : random.pick(seen.slice(-5))).revision };
   }
 
-  function drawBranches(random: SimRandom): Pick<Request, 'comparison' | 'success' | 'failure'> {
+  function drawBranches(random: SeededRandom): Pick<Request, 'comparison' | 'success' | 'failure'> {
     if (random.chance(0.45))
       return { comparison: null, success: hasText && random.chance(0.2) ? 'fail' : 'increment', failure: 'empty' };
     const [success, other] = random.chance(0.7) ? (['increment', 'note'] as const) : (['note', 'increment'] as const);
@@ -102,7 +103,7 @@ export function busyKey(env: Environment): WorkloadRun {
   }
 
   /** Sends a new request, and sometimes repeats it through any client, during the first call or after it. */
-  async function submit(client: QuorateClient, random: SimRandom, stem: string, unusedKeys: number): Promise<void> {
+  async function submit(client: QuorateClient, random: SeededRandom, stem: string, unusedKeys: number): Promise<void> {
     const request: Plan = { name: `${stem}${requests}`, ...drawBranches(random) };
     const calls: Call[] = [];
     const { name, comparison, success, failure } = request;

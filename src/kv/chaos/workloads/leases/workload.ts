@@ -1,7 +1,8 @@
 /** Follows leases from their grant to their end, with requests that race with that end. */
+
+import type { SeededRandom } from '../../../../seeded-random.js';
 import { hasCode } from '../../../client/errors.js';
 import type { LeaseGrant, QuorateClient } from '../../../client/index.js';
-import type { SimRandom } from '../../support/random.js';
 import { call, ENDED_WITHIN_MS, type Environment, required } from '../calls.js';
 import type { Workload, WorkloadRun } from '../workload.js';
 import { type Input, leasesChecker, missingFrom, type Page, type Request } from './checker.js';
@@ -88,7 +89,7 @@ class TrackedLease {
   }
 
   /** Overwrites a key without a lease, or with another one. */
-  async detach(random: SimRandom, other: LeaseGrant | undefined): Promise<void> {
+  async detach(random: SeededRandom, other: LeaseGrant | undefined): Promise<void> {
     const key = random.pick([...this.#attached]);
     this.#attached.delete(key);
     const options = other ? { lease: other } : { ttl: LONG_TTL };
@@ -157,7 +158,7 @@ export function leases(env: Environment): WorkloadRun {
   }
 
   /** Renews at about the time when the cluster ends the lease, until it has lost that race or won it a few times. */
-  async function renewLate(lease: TrackedLease, random: SimRandom): Promise<void> {
+  async function renewLate(lease: TrackedLease, random: SeededRandom): Promise<void> {
     for (let renewals = random.int(1, 3); renewals > 0 && !lease.hasEnded; renewals--) {
       await sleepUntil(lease.deadlineMs + random.between(...END_MS));
       await lease.renew();

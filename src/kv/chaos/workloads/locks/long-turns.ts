@@ -6,7 +6,7 @@
  * after a failed release.
  */
 
-import type { SimRandom } from '../../support/random.js';
+import type { SeededRandom } from '../../../../seeded-random.js';
 import { codeOf, jsonOf } from '../../support/raw-http.js';
 import { sleep } from '../../support/sleep.js';
 import { call, logEvent } from '../calls.js';
@@ -28,7 +28,7 @@ class Contender {
   readonly #name: string;
   readonly #lock: string;
   readonly #context: WorkloadContext;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   #lease: { readonly id: string; readonly sentMs: number } | null = null;
   /** The token of a turn that has ended, until its release has been acknowledged. */
   #unreleased: string | null = null;

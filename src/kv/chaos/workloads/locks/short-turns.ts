@@ -1,7 +1,8 @@
 /** Contends for locks through the client, with short leases that expire or are revoked, and writes the locks' keys. */
+
+import type { SeededRandom } from '../../../../seeded-random.js';
 import { LEVEL_4 } from '../../../../shardctrl/index.js';
 import { type Lock, LockTimeout, type QuorateClient } from '../../../client/index.js';
-import type { SimRandom } from '../../support/random.js';
 import { call, ENDED_WITHIN_MS, type Environment, logEvent, type Origin, traced } from '../calls.js';
 import type { WorkloadRun } from '../workload.js';
 import {
@@ -88,7 +89,7 @@ export function shortTurns(env: Environment): WorkloadRun {
   }
 
   /** Writes the key of a held lock. That must be rejected, but below feature level 4 it breaks the lock. */
-  async function strayWrite(client: QuorateClient, random: SimRandom, grant: Grant): Promise<void> {
+  async function strayWrite(client: QuorateClient, random: SeededRandom, grant: Grant): Promise<void> {
     const { lock } = grant;
     isProtected ||= (await client.admin.request('GET /v1/limits', {})).level >= LEVEL_4;
     grant.isGivenUp ||= !isProtected;
@@ -104,7 +105,7 @@ export function shortTurns(env: Environment): WorkloadRun {
   }
 
   /** @param successor resolves when the client's next request has ended, if it has one */
-  async function use(client: QuorateClient, random: SimRandom, grant: Grant, successor?: Promise<unknown>) {
+  async function use(client: QuorateClient, random: SeededRandom, grant: Grant, successor?: Promise<unknown>) {
     if (random.chance(0.3)) await strayWrite(client, random, grant);
     if (random.chance(0.3)) {
       // This takes the lock away without its holder noticing, as during a long pause.
@@ -121,7 +122,7 @@ export function shortTurns(env: Environment): WorkloadRun {
    * Makes `count` requests, each once the previous one has its place. None releases before all have one. Clients can tell
    * the order only of requests that do not overlap, and independent ones rarely form such a queue between two faults.
    */
-  async function contend(client: QuorateClient, random: SimRandom, name: string, count: number): Promise<void> {
+  async function contend(client: QuorateClient, random: SeededRandom, name: string, count: number): Promise<void> {
     clients.add(client);
     const turns: Promise<unknown>[] = [];
     const takeTurn = async (origin: Origin, index: number, onPlaced: () => void): Promise<string> => {

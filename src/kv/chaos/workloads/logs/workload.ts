@@ -1,8 +1,9 @@
 /** Bursts of appends to a few logs, alone and in transactions of which many abort, with a reader that resumes and trims. */
+
+import type { SeededRandom } from '../../../../seeded-random.js';
 import { LEVEL_5 } from '../../../../shardctrl/index.js';
 import { entryKey } from '../../../api/data/log-keys.js';
 import type { QuorateClient } from '../../../client/index.js';
-import type { SimRandom } from '../../support/random.js';
 import { type Call, type CheckEnvironment, type Checker, call, type Environment, required } from '../calls.js';
 import type { Workload, WorkloadRun } from '../workload.js';
 import {
@@ -54,7 +55,7 @@ export function logs(env: Environment, movingTag: string): WorkloadRun {
   let requests = 0;
 
   /** The client joins concurrent single appends into a batch. */
-  function planSingle(name: string, log: string, random: SimRandom): Plan {
+  function planSingle(name: string, log: string, random: SeededRandom): Plan {
     const isRefused = random.chance(0.15);
     const refusal = isRefused && { refusal: 'precondition_failed' };
     return {
@@ -69,7 +70,7 @@ export function logs(env: Environment, movingTag: string): WorkloadRun {
     };
   }
 
-  function planTransaction(name: string, log: string, random: SimRandom): Plan {
+  function planTransaction(name: string, log: string, random: SeededRandom): Plan {
     const drawLogs = (length: number): string[] =>
       Array.from({ length }, (_, i) => (i === 0 || log === 'c' ? log : random.pick(['a', 'b'])));
     const kind = random.pick(['plain', 'plain', 'expected', 'false', 'refused', 'range', 'entries'] as const);
@@ -130,7 +131,7 @@ export function logs(env: Environment, movingTag: string): WorkloadRun {
   }
 
   /** Sends a new request, and sometimes repeats it through any client, during the first call or after it. */
-  async function submit(client: QuorateClient, log: string, random: SimRandom): Promise<void> {
+  async function submit(client: QuorateClient, log: string, random: SeededRandom): Promise<void> {
     const name = `q${++requests}`;
     const plan = (random.chance(0.3) ? planSingle : planTransaction)(name, log, random);
     const idempotencyKey = random.chance(0.85) && name;
@@ -203,7 +204,7 @@ export function logs(env: Environment, movingTag: string): WorkloadRun {
       }
     });
 
-  function readSomehow(client: QuorateClient, log: string, random: SimRandom): Promise<Call<Entries>> {
+  function readSomehow(client: QuorateClient, log: string, random: SeededRandom): Promise<Call<Entries>> {
     if (random.chance(0.4)) return list(client, log, random.pick([5, 100]));
     if (random.chance(0.6)) return read(log, 'read', (after) => client.log(keyOf(log)).read({ after }));
     const stop = new AbortController();
@@ -211,7 +212,7 @@ export function logs(env: Environment, movingTag: string): WorkloadRun {
     return follow(client, log, Number.POSITIVE_INFINITY, stop.signal);
   }
 
-  async function consume(client: QuorateClient, log: string, random: SimRandom): Promise<void> {
+  async function consume(client: QuorateClient, log: string, random: SeededRandom): Promise<void> {
     if (consumed.has(log)) return;
     consumed.add(log);
     const { result } = await readSomehow(client, log, random);

@@ -1,6 +1,7 @@
 /** The requests of the phantom workload. Each round has eight keys of its own, and one range that most requests are about. */
+
+import type { SeededRandom } from '../../../../seeded-random.js';
 import type { QuorateClient } from '../../../client/index.js';
-import type { SimRandom } from '../../support/random.js';
 import { call, type Environment, retryOptions } from '../calls.js';
 import type { Keys, Operation, Result, Test, Write } from './history.js';
 
@@ -26,7 +27,7 @@ interface Page {
 }
 
 /** Sends `GET /v1/kv` to some node and returns the body, because the client's lists do not show their fingerprints. */
-export type ListRequest = (query: Readonly<Record<string, string>>, random: SimRandom) => Promise<unknown>;
+export type ListRequest = (query: Readonly<Record<string, string>>, random: SeededRandom) => Promise<unknown>;
 
 /** In the order of their keys. `t0` to `t2` and `x` have the round's hash tag, and the others are on any shard. */
 const TAGGED = ['t0', 't1', 't2'];
@@ -52,7 +53,7 @@ const describeTest = (test: Test): string =>
 export class Round {
   readonly #env: Environment;
   readonly #list: ListRequest;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #number: number;
   readonly #prefix: string;
   readonly #tag: string;
@@ -63,7 +64,7 @@ export class Round {
   #operations = 0;
 
   /** @param tag a hash tag, with its braces */
-  constructor(env: Environment, list: ListRequest, random: SimRandom, number: number, tag: string) {
+  constructor(env: Environment, list: ListRequest, random: SeededRandom, number: number, tag: string) {
     this.#env = env;
     this.#list = list;
     this.#random = random;

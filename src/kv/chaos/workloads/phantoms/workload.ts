@@ -1,7 +1,8 @@
 /** Rounds of concurrent transactions that compare a range, while other requests insert and delete keys in it. */
+
+import { SeededRandom } from '../../../../seeded-random.js';
 import { LEVEL_5 } from '../../../../shardctrl/index.js';
 import type { QuorateClient } from '../../../client/index.js';
-import { SimRandom } from '../../support/random.js';
 import { jsonOf } from '../../support/raw-http.js';
 import {
   type Call,
@@ -40,7 +41,7 @@ export function phantoms(env: Environment, list: ListRequest, movingTag: string)
     },
   };
 
-  async function inRound(random: SimRandom, play: (round: Round) => Promise<boolean>): Promise<boolean> {
+  async function inRound(random: SeededRandom, play: (round: Round) => Promise<boolean>): Promise<boolean> {
     const round = ++rounds;
     const tag = random.chance(0.4) ? movingTag : `{${random.int(0, 99)}}`;
     const isComplete = await play(new Round(logging, list, random, round, tag));
@@ -49,7 +50,7 @@ export function phantoms(env: Environment, list: ListRequest, movingTag: string)
   }
 
   /** An actor stops at its first failure, which bounds the duration of a round and its number of unknown outcomes. */
-  async function race(round: Round, client: QuorateClient, random: SimRandom): Promise<boolean> {
+  async function race(round: Round, client: QuorateClient, random: SeededRandom): Promise<boolean> {
     const anyClient = (): QuorateClient => random.pick([client, ...clients]);
     if (random.chance(0.3)) return round.insertUnderLocks(anyClient);
     const startMs = env.now();
@@ -74,7 +75,7 @@ export function phantoms(env: Environment, list: ListRequest, movingTag: string)
     },
     /** A cluster that rejects every comparison violates nothing, so two must succeed after the faults. */
     async finish(client) {
-      const random = new SimRandom(`${env.prefix}final round`);
+      const random = new SeededRandom(`${env.prefix}final round`);
       const play = async (round: Round): Promise<boolean> => (await round.probe(client)) && round.compare(client);
       for (let attempt = 1; !(await inRound(random, play)); attempt++) {
         if (attempt === FINAL_ATTEMPTS) throw new Error(`${lastFailure?.name} failed: ${lastFailure?.error}`);

@@ -1,5 +1,5 @@
 /** A client of the Redis workload. It sends pipelines as go-redis does, and logs each step. */
-import type { SimRandom } from '../../support/random.js';
+import type { SeededRandom } from '../../../../seeded-random.js';
 import { encodeCommand, type Resp, type RespClient } from '../../support/resp-client.js';
 import { type Environment, logEvent } from '../calls.js';
 import { CLOSED, type ListShortener, type Resend, type StepCall, UNEXPECTED, WATCH_CONFLICT } from './calls.js';
@@ -32,7 +32,7 @@ export class RedisClient {
   database = 0;
   readonly #name: string;
   readonly #env: RedisEnvironment;
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #connect: Connect;
   readonly #lists: ListShortener;
   #link: RedisLink | null = null;
@@ -41,7 +41,7 @@ export class RedisClient {
   /** How long it took to send the last pipeline. */
   #sendingMs = 0;
 
-  constructor(name: string, env: RedisEnvironment, random: SimRandom, connect: Connect, lists: ListShortener) {
+  constructor(name: string, env: RedisEnvironment, random: SeededRandom, connect: Connect, lists: ListShortener) {
     this.#name = name;
     this.#env = env;
     this.#random = random;

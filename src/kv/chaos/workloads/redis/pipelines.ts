@@ -5,7 +5,7 @@
  * - A *counter* only gets INCR, whose reply is its version.
  * - A *register* gets SET, DEL and FLUSHDB, in a database that only one client uses.
  */
-import type { SimRandom } from '../../support/random.js';
+import type { SeededRandom } from '../../../../seeded-random.js';
 
 /** Both have lists and counters with the same names, so a command in the wrong database changes checked data. */
 export const SHARED_DATABASES = [0, 1] as const;
@@ -61,7 +61,7 @@ export class Pipelines {
   }
 
   /** Commands and blocks on lists and counters. A pipeline of one command takes the executor's direct path. */
-  mixed(random: SimRandom, start: number): Step[] {
+  mixed(random: SeededRandom, start: number): Step[] {
     let database = start;
     return Array.from({ length: random.int(1, 6) }, () => {
       const only = random.chance(0.2) ? select(database, otherShared(database)) : this.#access(random, database);
@@ -72,12 +72,12 @@ export class Pipelines {
   }
 
   /** Only reads, which fail without an unknown outcome on a node that is cut off. */
-  reads(random: SimRandom, database: number): Step[] {
+  reads(random: SeededRandom, database: number): Step[] {
     return random.shuffle(this.#lists()).map((key) => single(command(database, 'GET', key)));
   }
 
   /** Starts in a shared database, which would be flushed if the failure of the first command affected the SELECT. */
-  flush(random: SimRandom, database: number, own: number): Step[] {
+  flush(random: SeededRandom, database: number, own: number): Step[] {
     const onRegister = (): Command => {
       const key = random.pick(this.registers);
       if (random.chance(0.5)) return command(own, 'SET', key, this.#uniqueValue());
@@ -89,7 +89,7 @@ export class Pipelines {
   }
 
   /** WATCH and GET of a list, and a block that may commit only if the list is still as it was read. */
-  watched(random: SimRandom, database: number): Step[] {
+  watched(random: SeededRandom, database: number): Step[] {
     const key = random.pick(this.#lists());
     const before = [command(database, 'WATCH', key), command(database, 'GET', key)];
     return [...before.map(single), this.#block(random, database, false)];
@@ -108,7 +108,7 @@ export class Pipelines {
   }
 
   /** The checker takes a block's reads to precede its writes, and expects at most one write of each key. */
-  #block(random: SimRandom, database: number, changesDatabase: boolean): Step {
+  #block(random: SeededRandom, database: number, changesDatabase: boolean): Step {
     const part = (selected: number): Command[] => {
       const written = random.shuffle(this.#lists()).slice(0, random.int(1, 2));
       return [
@@ -122,13 +122,13 @@ export class Pipelines {
     return { commands: [...part(database), ...inOther], isBlock: true };
   }
 
-  #access(random: SimRandom, database: number): Command {
+  #access(random: SeededRandom, database: number): Command {
     if (random.chance(0.35)) return this.#read(random, database);
     if (random.chance(0.4)) return command(database, 'INCR', random.pick(this.#counters()));
     return command(database, 'APPEND', random.pick(this.#lists()), this.#uniqueValue());
   }
 
-  #read(random: SimRandom, database: number): Command {
+  #read(random: SeededRandom, database: number): Command {
     const keys = random.shuffle(this.#lists()).slice(0, random.pick([1, 1, 3]));
     return command(database, keys.length === 1 ? 'GET' : 'MGET', ...keys);
   }

@@ -1,5 +1,5 @@
 /** Pipelines with MULTI, WATCH, SELECT and FLUSHDB over the Redis protocol. See docs/design/simulator.md for the checks. */
-import type { SimRandom } from '../../support/random.js';
+import type { SeededRandom } from '../../../../seeded-random.js';
 import { RespClient } from '../../support/resp-client.js';
 import type { Workload } from '../workload.js';
 import { ListShortener, type StepCall } from './calls.js';
@@ -30,7 +30,7 @@ export class RedisWorkload {
   }
 
   /** Adds a client, and returns a function that runs its next pipeline. */
-  addClient(random: SimRandom, connect: Connect): () => Promise<void> {
+  addClient(random: SeededRandom, connect: Connect): () => Promise<void> {
     const [own, client] = this.#newClient(random, connect);
     return async () => {
       await client.open();
@@ -43,7 +43,7 @@ export class RedisWorkload {
     };
   }
 
-  #newClient(random: SimRandom, connect: Connect): [number, RedisClient] {
+  #newClient(random: SeededRandom, connect: Connect): [number, RedisClient] {
     const own = SHARED_DATABASES.length + this.#clients.size;
     if (own >= DATABASES) throw new Error('invariant: each client has a database of its own');
     const client = new RedisClient(`c${own}`, this.#env, random, connect, this.#lists);
@@ -51,7 +51,7 @@ export class RedisWorkload {
     return [own, client];
   }
 
-  async #sendRandom(client: RedisClient, random: SimRandom, own: number): Promise<StepCall[]> {
+  async #sendRandom(client: RedisClient, random: SeededRandom, own: number): Promise<StepCall[]> {
     const database = client.database === own ? random.pick(SHARED_DATABASES) : client.database;
     const kind = random.pick(['mixed', 'mixed', 'mixed', 'reads', 'flush', 'watched'] as const);
     const steps = this.#pipelines[kind](random, database, own);
@@ -70,7 +70,7 @@ export class RedisWorkload {
    * of pipeline must also succeed.
    * @throws if a pipeline keeps failing
    */
-  async finish(random: SimRandom, connect: Connect): Promise<void> {
+  async finish(random: SeededRandom, connect: Connect): Promise<void> {
     const [own, client] = this.#newClient(random, connect);
     const pipelines = this.#pipelines;
     try {

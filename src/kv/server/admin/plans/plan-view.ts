@@ -18,7 +18,7 @@ import {
   undoneBy,
 } from '../../../../shardctrl/index.js';
 import type { PlanMoveView, PlanView, ReceiptsView } from '../../../api/index.js';
-import type { ClusterClock } from '../../../cluster/map/cluster-clock.js';
+import type { ClusterClock } from '../../../cluster/time/cluster-clock.js';
 import { endingOf } from './plan-ending.js';
 import { planEta, progressOf } from './plan-eta.js';
 import { balanceView, newShardView, placedShardView, predictedView } from './plan-preview.js';

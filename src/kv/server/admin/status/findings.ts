@@ -31,9 +31,9 @@ import { CLOCK_WARNING_MS } from '../../../api/telemetry/node-concerns.js';
 import { formatDuration } from '../../../api/text/duration.js';
 import { listText } from '../../../api/text/list.js';
 import type { PlanShards } from '../../../cluster/map/controller-methods.js';
+import { reportedFault } from '../../../cluster/membership/stop-guard.js';
+import { LOST_SHARD_REMEDY } from '../../../cluster/outages/shard-outages.js';
 import type { AuthMode } from '../../../cluster/peers/node-liveness.js';
-import { LOST_SHARD_REMEDY } from '../../../cluster/replica/shard-outages.js';
-import { reportedFault } from '../../../cluster/replica/stop-guard.js';
 import type { AdminContext } from '../admin-context.js';
 
 /** More nodes than this in the same state share one finding. */

@@ -1,7 +1,7 @@
 /** JSON bodies that are chosen to cost as much as possible to parse and validate. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { exceededJsonLimit } from '../../../../../src/kv/api/limits/json-shape.js';
-import { SimRandom } from '../../../../../src/kv/chaos/support/random.js';
+import { SeededRandom } from '../../../../../src/seeded-random.js';
 import { ApiFixture } from '../api-fixture.js';
 
 let api: ApiFixture;
@@ -66,7 +66,7 @@ it('accepts a batch with the most fields that are valid', async () => {
 });
 
 it('counts nothing within strings, whatever their escapes and lengths', () => {
-  const random = new SimRandom(1);
+  const random = new SeededRandom(1);
   const piece = (): string =>
     '"\\,[{:x'[Math.floor(random.next() * 7)]!.repeat(1 + Math.floor(random.next() ** 4 * 200));
   for (let i = 0; i < 2_000; i++) {

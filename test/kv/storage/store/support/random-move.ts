@@ -4,8 +4,8 @@
  */
 import { expect } from 'vitest';
 import type { PageRecord } from '../../../../../src/kv/api/format/page-codec.js';
-import type { SimRandom } from '../../../../../src/kv/chaos/support/random.js';
 import type { KvStateMachine } from '../../../../../src/kv/storage/store/index.js';
+import type { SeededRandom } from '../../../../../src/seeded-random.js';
 import type { FreezeReceipt, MoveId, SlotRanges } from '../../../../../src/shardctrl/index.js';
 import { exportSince, freeze, HANDOFF, importPages, install } from './moves.js';
 import type { ReplicatedShard } from './replicated-shard.js';
@@ -20,7 +20,7 @@ type Phase = 'planned' | 'copying' | 'copied' | 'frozen' | 'aborting' | 'install
 const BEFORE_FREEZE: ReadonlySet<Phase> = new Set<Phase>(['planned', 'copying', 'copied']);
 
 export class RandomMove {
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #id: MoveId;
   readonly slots: SlotRanges;
   readonly #from: ReplicatedShard;
@@ -35,7 +35,7 @@ export class RandomMove {
   /** Where the copy of changes continues, or null during the bulk copy. Sequence numbers are local to each leader. */
   #copied: { readonly leader: KvStateMachine; readonly upTo: number } | null = null;
 
-  constructor(random: SimRandom, id: MoveId, slots: SlotRanges, from: ReplicatedShard, to: ReplicatedShard) {
+  constructor(random: SeededRandom, id: MoveId, slots: SlotRanges, from: ReplicatedShard, to: ReplicatedShard) {
     this.#random = random;
     this.#id = id;
     this.slots = slots;

@@ -4,7 +4,7 @@
  */
 import { expect } from 'vitest';
 import type { Condition, WriteCommand } from '../../../../../src/kv/api/data/keys.js';
-import { SimRandom } from '../../../../../src/kv/chaos/support/random.js';
+import { SeededRandom } from '../../../../../src/seeded-random.js';
 import { containsSlot, slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.js';
 import { ClientModel } from './client-model.js';
 import { del, EVERYTHING, idempotencyOf, put } from './commands.js';
@@ -32,7 +32,7 @@ const MAX_SETTLE_STEPS = 2_000;
 export type Counts = Record<'given' | 'aborted' | 'expired', number>;
 
 export class RandomShards {
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   readonly #clients = new ClientModel();
   /** The latest clock value seen for each slot. */
   readonly #clocks = new Map<number, number>();
@@ -43,7 +43,7 @@ export class RandomShards {
   readonly counts: Counts = { given: 0, aborted: 0, expired: 0 };
 
   private constructor(seed: number) {
-    this.#random = new SimRandom(seed);
+    this.#random = new SeededRandom(seed);
   }
 
   static async create(seed: number): Promise<RandomShards> {

@@ -1,6 +1,5 @@
 /** A two-replica shard that exposes state depending on restarts or apply rounds. */
 import { expect } from 'vitest';
-import type { SimRandom } from '../../../../../src/kv/chaos/support/random.js';
 import {
   encodeCommand,
   isWrite,
@@ -9,6 +8,7 @@ import {
   type KvStateMachine,
   setTimestamp,
 } from '../../../../../src/kv/storage/store/index.js';
+import type { SeededRandom } from '../../../../../src/seeded-random.js';
 import type { SlotRanges } from '../../../../../src/shardctrl/index.js';
 import { scanReport } from './checkpoints.js';
 import { Machine } from './machine.js';
@@ -21,7 +21,7 @@ const SNAPSHOT = 0.05;
  * The leader applies one entry per round. The follower uses random rounds and restarts. They occasionally swap roles.
  */
 export class ReplicatedShard {
-  readonly #random: SimRandom;
+  readonly #random: SeededRandom;
   #leader: Machine;
   #follower: Machine;
   /** Entries until the follower's round ends. */
@@ -31,14 +31,14 @@ export class ReplicatedShard {
   /** The timestamp of the next entry. */
   nowMs: number;
 
-  private constructor(random: SimRandom, nowMs: number, leader: Machine, follower: Machine) {
+  private constructor(random: SeededRandom, nowMs: number, leader: Machine, follower: Machine) {
     this.#random = random;
     this.nowMs = nowMs;
     this.#leader = leader;
     this.#follower = follower;
   }
 
-  static async create(random: SimRandom, nowMs: number): Promise<ReplicatedShard> {
+  static async create(random: SeededRandom, nowMs: number): Promise<ReplicatedShard> {
     return new ReplicatedShard(random, nowMs, await Machine.create(), await Machine.create());
   }
 

@@ -1,0 +1,116 @@
+/**
+ * The last step of every key write and transaction command on a shard's leader: checks that the command may still be
+ * proposed, timestamps it and passes it to Raft. Callers have already waited for any locks.
+ */
+import type { ProposalWaiter, Replica } from '../../../raft/index.js';
+import type { Span } from '../../api/telemetry/tracing.js';
+import {
+  addsData,
+  hasExpiryTime,
+  hasTtl,
+  isKeyWrite,
+  type KvResult,
+  levelOf,
+  setTimestamp,
+  toClusterTime,
+} from '../../storage/store/index.js';
+import type { DiskSpaceGuard } from '../capacity/disk-space-guard.js';
+import type { Components } from '../components.js';
+import { kvMachineOf } from '../replica/state-access.js';
+import { withCommitSpan } from './commit-span.js';
+import { type AdmittedWrite, proposeJoined, type StepProposer, type WriteRejection } from './joined-writes.js';
+
+/** Why a request was not executed. A rejected write was certainly not applied. */
+export type Rejection = WriteRejection | 'no_replica' | 'too_stale' | 'locked';
+
+export interface KeyWriteWaiter extends ProposalWaiter {
+  /** Set if the write is traced. */
+  readonly span?: Span | undefined;
+  /** The monotonic time from which the write is rejected as `late` instead of proposed. */
+  readonly deadlineMs?: number | undefined;
+  applied(result: KvResult): void;
+  rejected(reason: Rejection): void;
+}
+
+interface ProposerOptions extends Components<'clock' | 'proposalClockOf'> {
+  readonly diskGuard: Pick<DiskSpaceGuard, 'mayAppend'>;
+}
+
+export class Proposer {
+  readonly #options: ProposerOptions;
+  /** The writes that `together` has collected so far. Null outside of it. */
+  #collected: Map<Replica, AdmittedWrite[]> | null = null;
+  readonly #steps: StepProposer;
+
+  constructor(options: ProposerOptions) {
+    this.#options = options;
+    this.#steps = {
+      clock: options.clock,
+      recheck: (replica, command, deadlineMs) => this.check(replica, command, deadlineMs),
+      append: (replica, entry, waiter) => this.#append(replica, entry, waiter),
+    };
+  }
+
+  /**
+   * Checks the deadline, disk space and the clock, then timestamps and proposes a command. Completes the waiter
+   * once, possibly synchronously.
+   * @param buffer whether `command` may be modified and kept in the log ('owned') or must be copied first ('shared')
+   * @param slot the key's slot. Pass it to let the write share a log entry with other writes; see `together`.
+   */
+  propose(replica: Replica, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter, slot?: number): void {
+    const { deadlineMs } = waiter;
+    const rejection = this.check(replica, command, deadlineMs);
+    if (rejection !== null) return waiter.rejected(rejection);
+    const traced = waiter.span === undefined ? waiter : withCommitSpan(waiter.span, replica, waiter);
+    // An absolute expiry is converted from Unix time to cluster time here, because the leader has just checked that its
+    // clock is synced. The clock of the node that received the request may not be. A TTL is extended by `ttlMarginMs`,
+    // because later timestamps can jump ahead by that much, which would expire the key early.
+    const { unixOffsetMs, ttlMarginMs } = this.#options.proposalClockOf(replica.group);
+    const needsConversion = ttlMarginMs > 0 ? hasTtl(command) : hasExpiryTime(command);
+    const entry = needsConversion ? toClusterTime(command, unixOffsetMs, ttlMarginMs) : command;
+    if (this.#collected !== null && slot !== undefined && isKeyWrite(entry)) {
+      const writes = this.#collected.get(replica) ?? [];
+      const storedBytes = kvMachineOf(replica).averageBytes(slot);
+      if (writes.push({ command: entry, storedBytes, deadlineMs, waiter: traced }) === 1)
+        this.#collected.set(replica, writes);
+    } else {
+      this.#append(replica, entry === command && buffer === 'shared' ? Buffer.from(entry) : entry, traced);
+    }
+  }
+
+  /** Returns why `propose` would reject the command now, or null. */
+  check(replica: Replica, command: Buffer, deadlineMs = Number.POSITIVE_INFINITY): WriteRejection | null {
+    const { clock, diskGuard, proposalClockOf } = this.#options;
+    if (!replica.isLeader) return 'not_leader';
+    // After the deadline, the client may have seen a timeout and sent a newer write, which this write would overwrite.
+    // Checking before the proposal is enough: a write that is proposed in time precedes the newer write in the log.
+    if (clock.monotonicMs() >= deadlineMs) return 'late';
+    const machine = kvMachineOf(replica);
+    // The command needs a higher feature level than this shard has applied. The router only sends commands that the
+    // cluster's level allows, so the shard is about to reach that level. `not_leader` makes the router retry.
+    if (levelOf(command, machine.level) > machine.level) return 'not_leader';
+    if (addsData(command) && !diskGuard.mayAppend(replica.group)) return 'disk_full';
+    return proposalClockOf(replica.group).mustDefer(command, machine.clockMs) ? 'clock_unsynced' : null;
+  }
+
+  #append(replica: Replica, entry: Buffer, waiter: ProposalWaiter): void {
+    setTimestamp(entry, this.#options.proposalClockOf(replica.group).next(kvMachineOf(replica).clockMs));
+    replica.propose(entry, waiter);
+  }
+
+  /**
+   * Calls `run`, and collects the key writes that it proposes with a `slot`. The writes of each shard then share one
+   * log entry, or several if they are large. Each write is still checked by itself.
+   */
+  together(run: () => void): void {
+    if (this.#collected !== null) return run();
+    const collected = new Map<Replica, AdmittedWrite[]>();
+    this.#collected = collected;
+    try {
+      run();
+    } finally {
+      this.#collected = null;
+      for (const [replica, writes] of collected) proposeJoined(this.#steps, replica, writes);
+    }
+  }
+}

@@ -1,0 +1,184 @@
+/**
+ * Lists or counts a key range, in rounds. A round collects a page from each shard that owns slots which the list
+ * still lacks. Once every slot is covered, the pages are merged. For an atomic list, the shards must then confirm that
+ * the merged range has not changed, and those that do not are read again. See docs/design/snapshot-reads.md.
+ */
+
+import { rangeUpTo } from '../../api/data/key-range.js';
+import type { ListOutcome, ListRangeRequest, RequestContext } from '../../api/index.js';
+import { UNLIMITED } from '../../api/limits/allowance.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
+import { Retry, type RetryPolicy } from '../../cluster/rpc/retry.js';
+import { type ListItem, nameRange } from '../../storage/store/index.js';
+import { leaderlessBound } from '../routing/operation.js';
+import type { Conflict } from '../snapshot-reads/snapshot-methods.js';
+import { SnapshotRead } from '../snapshot-reads/snapshot-read.js';
+import type { SnapshotService } from '../snapshot-reads/snapshot-service.js';
+import { type Coverage, type ListCall, ListCollector } from './list-collector.js';
+import type { MergedPage } from './list-coverage.js';
+import { ListMemory, PAGE_BYTES } from './list-memory.js';
+import { ListObstacles } from './list-obstacles.js';
+import { listMethod, PageReader } from './page-reader.js';
+
+/** The timeout doubles after every second timeout, by which time more than one replica has been tried. */
+const RETRY: RetryPolicy = {
+  delayMs: 25,
+  maxDelayMs: 250,
+  leavesFrozenPeer: true,
+  attemptMs: (timeouts) => 2_000 * 2 ** Math.floor(timeouts / 2),
+};
+
+export class ListService {
+  readonly #snapshots: SnapshotService;
+
+  constructor(snapshots: SnapshotService) {
+    this.#snapshots = snapshots;
+    const pages = new PageReader(snapshots);
+    snapshots.options.rpc.serve(listMethod, (request) => pages.read(request));
+  }
+
+  async list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome> {
+    const listing = new Listing(this.#snapshots, request, context);
+    try {
+      return await listing.run();
+    } finally {
+      listing.release();
+    }
+  }
+}
+
+/** Runs the rounds of one list. */
+class Listing {
+  readonly #call: ListCall;
+  readonly #snapshot: SnapshotRead;
+  readonly #memory: ListMemory;
+  readonly #obstacles: ListObstacles;
+  readonly #collector: ListCollector;
+  /** The cluster's restore, if any, as it was before the current pages were read. */
+  #restore;
+  /** The previous confirmation found nothing but expired keys, and removed them from the current pages. */
+  #hasDroppedExpired = false;
+  /** Writes up to this key are delayed for the list. Null means its whole range, and undefined that none are yet. */
+  #barrierEnd: Buffer | null | undefined;
+
+  constructor(snapshots: SnapshotService, request: ListRangeRequest, context: RequestContext) {
+    const { options } = snapshots;
+    const deadline = new Deadline(options.clock, context.timeoutMs, context.isCancelled);
+    const retry = new Retry(options, deadline, RETRY, context.span);
+    const isAtomic = request.consistency === 'linearizable' && request.atomic !== false;
+    this.#call = { options, request, context, deadline, retry, isAtomic };
+    this.#snapshot = new SnapshotRead(snapshots, deadline, retry);
+    this.#memory = new ListMemory(context.allowance ?? UNLIMITED);
+    this.#obstacles = new ListObstacles(context);
+    this.#collector = new ListCollector(this.#call, this.#memory, this.#obstacles);
+    this.#restore = options.maps.map?.restore;
+  }
+
+  async run(): Promise<ListOutcome> {
+    const { options, request, context, deadline, isAtomic } = this.#call;
+    const collector = this.#collector;
+    let hasTime = true;
+    while (hasTime) {
+      if (!options.outages.isEmpty) {
+        const shards = collector.missingShards.map(({ id }) => id);
+        // A page ends before a locked key, so the lock matters only once the list can get no further.
+        const locks = this.#obstacles.lockedShard === null ? [] : options.outages.locks.within(request);
+        const error = await options.outages.check(shards, locks, Math.max(context.timeoutMs, leaderlessBound(request)));
+        if (error !== null) return { kind: 'failed', error };
+      }
+      if (collector.coverage === null) {
+        if (!(await this.#memory.reserve(deadline.remainingMs / 2)))
+          return { kind: 'failed', error: this.#memory.rejection };
+        this.#hasDroppedExpired = false;
+      }
+      await collector.collect(this.#snapshot.isFirstRound);
+      this.#dropPagesIfRestoreAdvanced();
+      const { coverage } = collector;
+      if (coverage?.complete) {
+        const page = coverage.merge(request.limit, PAGE_BYTES);
+        if (collector.dropUnderestimates(coverage, page) || collector.dropOvershoots(coverage, page)) continue;
+        const shards = coverage.parts.map(({ source }) => source.shard);
+        const conflicts = isAtomic ? await this.#confirm(coverage, page) : [];
+        if (conflicts.length === 0 && coverage.complete) return this.#succeed(coverage, page);
+        // Every conflict other than an expiry has removed a page.
+        this.#hasDroppedExpired = coverage.complete;
+        if (this.#obstacles.failedShards.length === 0) {
+          this.#obstacles.hasConflict = true;
+          hasTime = await this.#snapshot.prepareRetry(conflicts, this.#barrierRange(coverage, page), shards);
+          continue;
+        }
+      }
+      if (options.maps.restoreError !== null) return { kind: 'failed', error: options.maps.restoreError };
+      hasTime = await this.#awaitShards();
+    }
+    return { kind: 'failed', error: this.#obstacles.timeoutError(options, collector.missingSlots) };
+  }
+
+  release(): void {
+    this.#snapshot.release();
+    this.#memory.release();
+  }
+
+  /** Pages from before and after a restore would together show only part of the restored keys. */
+  #dropPagesIfRestoreAdvanced(): void {
+    const restore = this.#call.options.maps.map?.restore;
+    if (restore?.id !== this.#restore?.id || restore?.phase !== this.#restore?.phase) this.#collector.dropAll();
+    this.#restore = restore;
+  }
+
+  /** Has the shards confirm the range of the merged page, and removes from `coverage` whatever they do not confirm. */
+  async #confirm(coverage: Coverage, page: MergedPage): Promise<Conflict[]> {
+    if (this.#collector.dropContended(coverage, page)) return ['locked'];
+    this.#collector.stopAtFirstLock(coverage);
+    const parts = [...coverage.parts];
+    if (parts.length === 1 && parts[0]!.source.isSettled) return [];
+    const selection = nameRange(rangeUpTo(this.#call.request, page.next));
+    const verdicts = await this.#snapshot.confirm(
+      parts.map(({ source: { shard, node, index }, slots }) => ({ shard, node, index, slots, selection })),
+    );
+    return parts.flatMap((part, i) => {
+      const verdict = verdicts[i]!;
+      if (verdict?.conflict === null) return this.#dropExpired(coverage, part, verdict.clockMs, page) ? 'expired' : [];
+      if (verdict === null) this.#obstacles.failedShards.push(part.source.shard);
+      coverage.remove(part);
+      return verdict?.conflict ?? [];
+    });
+  }
+
+  /**
+   * Removes the keys that have expired by their shard's clock, and returns true if the merged page had any. Such a key
+   * may have expired after a write that another shard's confirmation came too early to see, so all shards must confirm
+   * again. The second confirmation ignores expiry, or a range in which keys expire all the time could never be listed.
+   */
+  #dropExpired(coverage: Coverage, part: Coverage['parts'][number], clockMs: number, { next }: MergedPage): boolean {
+    if (this.#hasDroppedExpired) return false;
+    if (this.#collector.dropOutdatedCount(coverage, part, clockMs)) return true;
+    const hasExpired = ({ expiresMs }: ListItem): boolean => expiresMs !== 0 && expiresMs <= clockMs;
+    const isInPage = part.items.some((item) => hasExpired(item) && coverage.isBefore(item.key, next));
+    coverage.removeItems(part, hasExpired);
+    return isInPage;
+  }
+
+  /** Returns the range whose writes to delay. It never shrinks, or the released writes could fail the next round. */
+  #barrierRange(coverage: Coverage, { next }: MergedPage) {
+    let upTo = this.#barrierEnd;
+    if (upTo === undefined || (upTo !== null && coverage.isBefore(upTo, next))) upTo = next;
+    if (this.#snapshot.willSetBarrier) this.#barrierEnd = upTo;
+    return nameRange(rangeUpTo(this.#call.request, upTo));
+  }
+
+  /** Backs off after a round that left slots missing. Resolves to false if there is no time left. */
+  #awaitShards(): Promise<boolean> {
+    // If the deadline cut this round short, its shards only seem unavailable, and an earlier conflict remains the cause.
+    this.#obstacles.hasConflict &&= this.#call.deadline.isExpired();
+    return this.#snapshot.awaitShards();
+  }
+
+  #succeed(coverage: Coverage, page: ReturnType<Coverage['merge']>): ListOutcome {
+    // Skipped bytes count too, so that few lists run at once if each reads much more than it returns.
+    this.#memory.recordNeed(2 * coverage.bytes + this.#collector.skippedBytes);
+    if (this.#call.isAtomic) this.#snapshot.count('list');
+    const counted = coverage.parts.reduce((sum, { source }) => sum + (source.counted?.keys ?? 0), 0);
+    return { kind: 'page', ...page, ...(counted > 0 && { counted }) };
+  }
+}

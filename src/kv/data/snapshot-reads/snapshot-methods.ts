@@ -1,0 +1,59 @@
+/** The RPC methods that confirm snapshot reads and set write barriers. Property names are part of the peer protocol. */
+import * as z from 'zod';
+import { BARRIER_SCOPES, type KeyMatcher } from '../../cluster/executor/held-writes.js';
+import { slots } from '../../cluster/replica/shard-methods.js';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
+import { isInRanges } from '../../storage/store/index.js';
+
+const range = z.object({ start: z.string(), end: z.string() });
+/** A range or a set of keys, in the form of `LockKey.name`. A set can have further ranges from feature level 5 on. */
+const selection = z.union([range, z.object({ names: z.array(z.string()), ranges: z.array(range).optional() })]);
+export type Selection = z.infer<typeof selection>;
+
+export function matcherOf(keys: Selection): KeyMatcher {
+  if (!('names' in keys)) return (name) => name >= keys.start && name < keys.end;
+  const [names, ranges = []] = [new Set(keys.names), keys.ranges];
+  return (name) => names.has(name) || isInRanges(ranges, name);
+}
+
+/** Why a read must be repeated. `forgotten`: the replica no longer has the changes since the read. */
+export const CONFLICTS = ['written', 'locked', 'expired', 'moved', 'forgotten'] as const;
+export type Conflict = (typeof CONFLICTS)[number];
+
+const verdict = z.object({ conflict: z.enum(CONFLICTS).nullable(), clockMs: z.number() });
+/** The reader compares `clockMs`, the shard's clock, with the expiry times that it has read. */
+export type Verdict = z.infer<typeof verdict>;
+
+function method<Kind extends string, Shape extends z.ZodRawShape, T>(kind: Kind, request: Shape, value: z.ZodType<T>) {
+  return defineMethod(Method.Snapshot, z.object({ kind: z.literal(kind), ...request }), value);
+}
+
+export const snapshotMethods = {
+  /** The response is null if the replica passed no read barrier. */
+  confirm: method(
+    'confirm',
+    { shard: z.number(), index: z.number(), selection, slots, timeoutMs: z.number() },
+    verdict.nullable(),
+  ),
+  /** Responds once the writes that were in flight have ended, or after `drainMs`. */
+  setBarrier: method(
+    'hold',
+    {
+      reader: z.string(),
+      scope: z.enum(BARRIER_SCOPES),
+      selection,
+      shards: z.array(z.number()),
+      drainMs: z.number(),
+      durationMs: z.number(),
+      roundMs: z.number(),
+    },
+    z.null(),
+  ),
+  /** Responds once earlier reservations and the writes in flight have ended, with true if there were such reservations. */
+  reserve: method(
+    'reserve',
+    { reader: z.string(), names: z.array(z.string()), shards: z.array(z.number()), durationMs: z.number() },
+    z.boolean(),
+  ),
+  release: method('release', { reader: z.string() }, z.null()),
+};

@@ -1,0 +1,239 @@
+/** The commands on whole databases. They work on the part that the token may use, and are not atomic. */
+import { createHash } from 'node:crypto';
+import { type Access, toWrite } from '../../api/auth/access.js';
+import { collectionTypeOf } from '../../api/format/collection-codec.js';
+import type { ApiError, KvRequest, ListedItem } from '../../api/index.js';
+import { UNLIMITED, workOf } from '../../api/limits/allowance.js';
+import { MAX_BATCH_OPS } from '../../api/limits/cluster-limits.js';
+import { databasePrefix, REDIS_DATABASES } from '../../api/redis/redis-keys.js';
+import { grantedPrefixes, prefixRange } from '../keyspace/grants.js';
+import { KeyWalk } from '../keyspace/key-walk.js';
+import { Glob } from '../protocol/glob.js';
+import {
+  type Bytes,
+  CommandError,
+  ELEMENT_BYTES,
+  errorReply,
+  OK,
+  partialDeletion,
+  type Reply,
+  replyOf,
+} from '../protocol/reply.js';
+import { keyword, scanCursor, scanOptions, syntaxError } from './arguments.js';
+import { type Args, defineCommands, runInTurn, type ServeContext, type Session } from './definition.js';
+
+/** With smaller pages, most of what each shard returns would be read again. */
+const PAGE_KEYS = 10_000;
+const MAX_KEYS_REPLY_BYTES = 16 * 1_048_576;
+/** One call of SCAN ends after the page that reaches one of these limits. */
+const MAX_PER_SCAN = { keys: 100_000, replyBytes: 1_048_576 } as const;
+/** Each call of SCAN reads all shards. To need fewer calls, COUNT is raised to this share of the keys seen so far. */
+const SCAN_GROWTH = { share: 1 / 8, keysMax: 1_000 } as const;
+/** Pattern matching can yield to other clients after this many steps, which take about a millisecond. */
+const SLICE_STEPS = 250_000;
+
+/** FLUSHALL takes these one by one. Their common prefix would also cover keys that are in none, such as `redis/config`. */
+const ALL_DATABASES = Array.from({ length: REDIS_DATABASES }, (_, database) => database);
+
+/** A list returns an expired key, with the least possible TTL, until its deletion has committed. */
+const isLive = ({ expiresInMs }: ListedItem): boolean => expiresInMs !== 1;
+
+/**
+ * Walks over the granted keys with one of the prefixes. The token can lose its access meanwhile, so each page is checked.
+ * @param within sorted prefixes of stored names, which include the database
+ */
+function walkOf(session: Session, access: Access, within: readonly Bytes[], from?: Bytes): KeyWalk {
+  const prefixes = within.flatMap((prefix) => grantedPrefixes(session.caller.principal, access, prefix));
+  return new KeyWalk(session.node.kv, prefixes, (keys) => session.check([{ access, keys }]), from);
+}
+
+/** Collects the keys of a reply. */
+class Matches {
+  readonly keys: Bytes[] = [];
+  bytes = 0;
+  readonly #glob: Glob;
+  readonly #type: string | null;
+  readonly #prefixBytes: number;
+  readonly #context: ServeContext;
+  readonly #memory;
+
+  constructor(database: number, glob: Glob, type: string | null, context: ServeContext) {
+    this.#glob = glob;
+    this.#type = type;
+    this.#prefixBytes = databasePrefix(database).length;
+    this.#context = context;
+    this.#memory = (context.allowance ?? UNLIMITED).reservation('redis keys');
+  }
+
+  /** @throws CommandError if there is no memory for them */
+  async add(items: readonly ListedItem[]): Promise<void> {
+    const pageBytes = items.reduce((sum, { key }) => sum + key.length + ELEMENT_BYTES, 0);
+    // The keys exist once more when the reply is encoded.
+    if (!this.#memory.trySet(2 * (this.bytes + pageBytes))) throw new CommandError(errorReply(this.#memory.rejection));
+    for (let at = 0; at < items.length && !this.#context.isCancelled?.();)
+      at = await runInTurn(this.#context, () => this.#addSlice(items, at));
+  }
+
+  /** Returns where the next slice begins. */
+  #addSlice(items: readonly ListedItem[], start: number): number {
+    let at = start;
+    for (let steps = 0; at < items.length && steps < SLICE_STEPS; at++) {
+      const item = items[at]!;
+      const key = item.key.toString('latin1', this.#prefixBytes);
+      steps += ELEMENT_BYTES + key.length * (1 + this.#glob.complexity);
+      const hasType = this.#type === null || this.#type === (collectionTypeOf(item.contentType) ?? 'string');
+      if (!hasType || !isLive(item) || !this.#glob.matches(key)) continue;
+      this.keys.push(key);
+      this.bytes += key.length + ELEMENT_BYTES;
+    }
+    return at;
+  }
+}
+
+/** Hashes a scan's state to a cursor: below 2^53, since some clients keep it in a double, and never 0, the end. */
+const cursorOf = (state: string): number =>
+  Number(createHash('sha256').update(state).digest().readBigUInt64BE() >> 11n) || 1;
+
+async function scan(session: Session, args: Args, context: ServeContext): Promise<Reply> {
+  const cursor = scanCursor(args[1]!);
+  const { pattern, count, type } = scanOptions(args.slice(2), 'database');
+  const glob = new Glob(pattern ?? '*');
+  const { database, caller, node } = session;
+  // A position is a key, which another token must not learn.
+  const owner = `${caller.idempotencyScope} ${database}`;
+  // An unknown cursor starts over. That repeats keys, which SCAN may do, but skips none.
+  const state = (cursor === 0n ? null : await node.kv.cursors.find(`${owner} ${cursor}`)) ?? '[0,""]';
+  const [before, from] = JSON.parse(state) as [number, Bytes];
+  const walk = walkOf(session, 'read', [databasePrefix(database) + glob.prefix], from);
+  const matches = new Matches(database, glob, type, context);
+  const grown = Math.min(SCAN_GROWTH.keysMax, Math.floor(before * SCAN_GROWTH.share));
+  const wanted = Math.min(MAX_PER_SCAN.keys, Math.max(count, grown));
+  let seen = 0;
+  while (walk.position !== null && seen < wanted && matches.bytes < MAX_PER_SCAN.replyBytes) {
+    const items = await walk.next(Math.min(PAGE_KEYS, wanted - seen), context);
+    await matches.add(items);
+    seen += Math.max(1, items.length);
+  }
+  if (walk.position === null) return ['0', matches.keys];
+  const nextState = JSON.stringify([before + seen, walk.position]);
+  const next = cursorOf(nextState);
+  node.kv.cursors.save(`${owner} ${next}`, nextState, (context.allowance ?? UNLIMITED).client);
+  return [String(next), matches.keys];
+}
+
+async function keys(session: Session, [, pattern]: Args, context: ServeContext): Promise<Reply> {
+  const glob = new Glob(pattern!);
+  const matches = new Matches(session.database, glob, null, context);
+  const walk = walkOf(session, 'read', [databasePrefix(session.database) + glob.prefix]);
+  while (walk.position !== null) {
+    await matches.add(await walk.next(PAGE_KEYS, context));
+    if (matches.bytes > MAX_KEYS_REPLY_BYTES)
+      throw new CommandError(`ERR too many keys: the limit for the reply is ${MAX_KEYS_REPLY_BYTES} bytes; use SCAN`);
+  }
+  return matches.keys;
+}
+
+async function countKeys(session: Session, _args: Args, context: ServeContext): Promise<Reply> {
+  let count = 0;
+  for (const walk = walkOf(session, 'read', [databasePrefix(session.database)]); walk.position !== null;) {
+    const { items, counted = 0 } = await walk.nextPage({ limit: PAGE_KEYS, isCount: true }, context);
+    count += counted + items.filter(isLive).length;
+  }
+  return count;
+}
+
+type Listed = Pick<ListedItem, 'key' | 'revision'>;
+
+/**
+ * Repeats the deletions that fail, as long as others succeed. Returns the error otherwise, which is `lock_held` only if
+ * nothing but held locks is left.
+ *
+ * A delayed attempt could arrive after the reply, and delete a newer value. So a deletion names the revision that was
+ * listed, which is cheaper than an idempotency key. It gets one only if the key has changed since.
+ */
+async function deleteAll(session: Session, keys: readonly Listed[], context: ServeContext): Promise<ApiError | null> {
+  let left = keys.map(
+    ({ key, revision }): KvRequest => ({
+      kind: 'delete',
+      key,
+      condition: { kind: 'revision', revision },
+      idempotency: null,
+    }),
+  );
+  while (left.length > 0) {
+    const outcomes = await session.node.kv.batch(left, { ...context, isRepeatable: true, isUnordered: true });
+    const errors = outcomes.flatMap((outcome) => (outcome.kind === 'failed' ? [outcome.error] : []));
+    if (errors.length === left.length) return errors.find(({ code }) => code !== 'lock_held') ?? errors[0]!;
+    // Deletions on an unreachable shard have waited for the whole timeout, and would only do so again.
+    const unreachable = session.node.kv.unreachableShards().map((shard) => `s${shard}`);
+    const outage = errors.find(({ shard = '' }) => unreachable.includes(shard));
+    if (outage !== undefined) return outage;
+    left = left.flatMap((request, i): KvRequest[] => {
+      const outcome = outcomes[i]!;
+      if (outcome.kind === 'failed') return [request];
+      if (outcome.kind !== 'precondition_failed' || outcome.revision === null) return [];
+      return [
+        { kind: 'delete', key: request.key, condition: { kind: 'none' }, idempotency: context.nextIdempotency() },
+      ];
+    });
+  }
+  return null;
+}
+
+/**
+ * Passes over the keys once. Starting each page at the first key would never end while other clients write. A held lock
+ * cannot be deleted, and is reported after all other keys are gone.
+ */
+async function deleteKeys(session: Session, walk: KeyWalk, context: ServeContext): Promise<void> {
+  const allowance = context.allowance ?? UNLIMITED;
+  const [memory, work] = [allowance.reservation('redis keys'), allowance.work('redis flush')];
+  let heldLock: ApiError | undefined;
+  while (walk.position !== null) {
+    const listed = (await walk.next(PAGE_KEYS, context)).map(({ key, revision }) => ({ key, revision }));
+    if (!memory.trySet(listed.reduce((sum, { key }) => sum + key.length + 4 * ELEMENT_BYTES, 0)))
+      throw new CommandError(errorReply(memory.rejection));
+    while (listed.length > 0 && !context.isCancelled?.()) {
+      const batch = listed.splice(0, MAX_BATCH_OPS);
+      const hasRoom = await work.reserve(workOf(batch.length, 0), context.timeoutMs / 2);
+      session.check(batch.map(({ key }) => toWrite(key)));
+      allowance.countOperations(batch.length);
+      const error = hasRoom ? await deleteAll(session, batch, context) : work.rejection;
+      work.set(0);
+      if (error?.code === 'lock_held') heldLock ??= error;
+      else if (error !== null) throw new CommandError(errorReply(error));
+    }
+  }
+  if (heldLock !== undefined) throw new CommandError(errorReply(heldLock));
+}
+
+/** ASYNC waits too: in Valkey it only defers freeing the memory, and the keys are gone when it replies. */
+async function flush(
+  databases: readonly number[],
+  session: Session,
+  args: Args,
+  context: ServeContext,
+): Promise<Reply> {
+  if (args.length > 2 || !['sync', 'async'].includes(keyword(args[1] ?? 'sync'))) throw syntaxError();
+  const walk = walkOf(session, 'readwrite', databases.map(databasePrefix).sort());
+  // Deny a token that may delete nothing here. OK would make its client believe that the database is empty.
+  if (walk.position === null) session.check([toWrite(prefixRange(databasePrefix(session.database)))]);
+  try {
+    await deleteKeys(session, walk, context);
+  } catch (error) {
+    return partialDeletion(replyOf(error));
+  }
+  return OK;
+}
+
+export const DATABASE_COMMANDS = defineCommands('generic', [
+  { name: 'scan', arity: -2, isDatabaseWide: true, serve: scan },
+  { name: 'keys', arity: 2, isDatabaseWide: true, serve: keys },
+  { name: 'dbsize', arity: 1, isDatabaseWide: true, serve: countKeys },
+  {
+    name: 'flushdb',
+    arity: -1,
+    isDatabaseWide: true,
+    serve: (session, ...rest) => flush([session.database], session, ...rest),
+  },
+  { name: 'flushall', arity: -1, isDatabaseWide: true, serve: (...call) => flush(ALL_DATABASES, ...call) },
+]);
