@@ -70,11 +70,12 @@ test('does not let a delayed attempt overwrite a later value', () =>
     expect(await stored(client)).toEqual({ k0: 'later' });
   }));
 
-test('throws an error that a second attempt would not overcome', () =>
+test('overwrites the keys before an item that is rejected, and then throws', () =>
   simulate(async ({ client, tap }) => {
-    const writer = await store(client, pairs(2, 'new'));
-    tap.intercept = async () => problem(403, 'permission_denied');
-    await writer.add({ key: Buffer.from('other'), value: Buffer.from('v'), contentType: null, expiresInMs: null });
-    await expect(writer.flush()).rejects.toMatchObject({ code: 'permission_denied' });
-    expect(writer.written).toBe(2);
+    await client.put('k0', 'old');
+    tap.intercept = async (request, forward) =>
+      `${request.url}${request.body}`.includes('forbidden') ? problem(403, 'permission_denied') : forward();
+    const storing = store(client, [...pairs(1, 'new'), ['forbidden', 'value']]);
+    await expect(storing).rejects.toMatchObject({ code: 'permission_denied' });
+    expect(await stored(client)).toEqual({ k0: 'new' });
   }));

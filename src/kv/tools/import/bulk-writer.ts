@@ -1,7 +1,6 @@
 /** Stores a stream of keys as ordinary writes, with bounded memory. */
 
 import { MAX_DURATION_MS } from '../../api/limits/cluster-limits.js';
-import { hasCode } from '../../client/errors.js';
 import type { BatchOperation, QuorateClient } from '../../client/index.js';
 
 /** A key with everything that can be carried to another cluster. Revisions and versions cannot. */
@@ -129,7 +128,10 @@ export class BulkWriter<T extends Item | Removal = Item> {
     }
   }
 
-  /** Tries to create each key with its first item. Returns the items that remain to be stored, in order. */
+  /**
+   * Tries to create each key with its first item. Returns the items that remain to be stored, in order. They include those
+   * that failed for any reason, because an error must not be thrown before the earlier items are stored.
+   */
   async #create(items: readonly T[]): Promise<T[]> {
     const firsts = [
       ...new Map(items.toReversed().map((item) => [item.key.toString('latin1'), item])).values(),
@@ -140,13 +142,7 @@ export class BulkWriter<T extends Item | Removal = Item> {
     const created = new Set(firsts.filter((_, i) => results[i]!.status === 'fulfilled'));
     this.#written += created.size;
     for (const item of created) this.#onResult?.(item, true);
-    let existing = 0;
-    for (const [i, result] of results.entries()) {
-      if (result.status === 'fulfilled' || hasCode(result.reason, 'outcome_unknown')) continue;
-      if (!hasCode(result.reason, 'precondition_failed')) throw this.#errorOf(result.reason, firsts[i]!);
-      existing++;
-    }
-    this.expectsNewKeys = existing <= MAX_EXISTING_SHARE * items.length;
+    this.expectsNewKeys = firsts.length - created.size <= MAX_EXISTING_SHARE * items.length;
     return items.filter((item) => !created.has(item));
   }
 }
