@@ -1,3 +1,5 @@
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { defineConfig, type TestProjectConfiguration } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
@@ -24,9 +26,20 @@ const ALONE = [
   'test/e2e/redis/{widest,extremes,huge-collections}.slow.test.ts',
 ];
 
+/**
+ * Vitest keeps every spy until its worker ends, and with it the simulated cluster that the spy observed. These files
+ * therefore get a worker each.
+ */
+const SPYING = readdirSync(join(import.meta.dirname, 'test/integration'), { recursive: true, encoding: 'utf8' })
+  .map((path) => `test/integration/${path.replaceAll('\\', '/')}`)
+  .filter(
+    (path) => path.endsWith('.test.ts') && readFileSync(join(import.meta.dirname, path), 'utf8').includes('vi.spyOn'),
+  );
+
 const ALL = 'test/**/*.test.ts';
 const PROJECTS: TestProjectConfiguration[] = [
-  { extends: true, test: { name: 'parallel', include: [ALL], exclude: ALONE } },
+  { extends: true, test: { name: 'parallel', include: [ALL], exclude: [...ALONE, ...SPYING] } },
+  { extends: true, test: { name: 'spying', include: SPYING, isolate: true } },
   { extends: true, test: { name: 'alone', include: ALONE, maxWorkers: 1, sequence: { groupOrder: 1 } } },
 ];
 
