@@ -12,7 +12,7 @@ import { SessionScripts } from '../../../../src/kv/redis/scripts/session-scripts
 import { SharedScripts } from '../../../../src/kv/redis/scripts/shared-scripts.js';
 import { runSteps } from '../../../../src/kv/redis/steps/step.js';
 
-const pathOf = (relative: string): string => fileURLToPath(new URL(`../../../../../${relative}`, import.meta.url));
+const pathOf = (relative: string): string => fileURLToPath(new URL(`../../../../${relative}`, import.meta.url));
 
 /** Bundles the worker in memory, so that the tests need no build. */
 export async function realThreads(): Promise<ScriptPoolOptions['createThread']> {
