@@ -191,7 +191,7 @@ export const REGRESSIONS: readonly TestedMutant[] = [
     file: 'src/kv/cluster/time/cluster-clock.ts',
     find: 'this.#samples.clear();',
     replace: 'this.#samples.clear(); this.#baseMs += Math.min(0, jumpMs);',
-    test: ['test/kv/cluster/map/clocks.test.ts', 'follows a lasting jump only for dates'],
+    test: ['test/kv/cluster/time/clocks.test.ts', 'follows a lasting jump only for dates'],
   },
   {
     name: 'delayed-clock-sample',
@@ -199,7 +199,7 @@ export const REGRESSIONS: readonly TestedMutant[] = [
     file: 'src/kv/cluster/time/cluster-clock.ts',
     find: 'roundTripMs > MAX_ROUND_TRIP_MS',
     replace: 'false',
-    test: ['test/kv/cluster/map/clocks.test.ts', 'their round trip is too long'],
+    test: ['test/kv/cluster/time/clocks.test.ts', 'their round trip is too long'],
   },
   {
     name: 'ttl-from-old-time',
@@ -207,7 +207,7 @@ export const REGRESSIONS: readonly TestedMutant[] = [
     file: 'src/kv/cluster/time/proposal-clock.ts',
     find: 'return expires ||',
     replace: 'return',
-    test: ['test/kv/cluster/map/clocks.test.ts', 'TTL and idempotent writes until synced'],
+    test: ['test/kv/cluster/time/clocks.test.ts', 'TTL and idempotent writes until synced'],
   },
   {
     name: 'ttl-from-contested-estimate',
@@ -215,7 +215,7 @@ export const REGRESSIONS: readonly TestedMutant[] = [
     file: 'src/kv/cluster/time/cluster-clock.ts',
     find: '!this.#isContested()',
     replace: 'true',
-    test: ['test/kv/cluster/map/clocks.test.ts', 'is not synced on its own estimate'],
+    test: ['test/kv/cluster/time/clocks.test.ts', 'is not synced on its own estimate'],
   },
 
   // Plans
