@@ -25,8 +25,6 @@ export interface Removal {
 
 const WINDOW_ITEMS = 1_000;
 const WINDOW_BYTES = 2 * 1024 * 1024;
-/** If more of a window's keys exist, the failed attempts to create them cost more than the other keys save. */
-const MAX_EXISTING_SHARE = 1 / 4;
 
 const valueOptionsOf = ({ contentType, expiresInMs, expiresAtMs }: Item) => ({
   contentType: contentType ?? undefined,
@@ -35,7 +33,7 @@ const valueOptionsOf = ({ contentType, expiresInMs, expiresAtMs }: Item) => ({
   expiresAt: expiresAtMs === undefined ? undefined : new Date(Math.ceil(expiresAtMs)),
 });
 
-function operationOf(item: Item | Removal): Extract<BatchOperation, { op: 'put' | 'delete' }> {
+function operationOf(item: Item | Removal): BatchOperation {
   const { key, ifRevision } = item;
   if (item.value === null) return { op: 'delete', key, ifMatch: item.ifRevision };
   const condition = ifRevision === null ? ({ ifNoneMatch: '*' } as const) : { ifMatch: ifRevision };
@@ -46,12 +44,6 @@ function operationOf(item: Item | Removal): Extract<BatchOperation, { op: 'put' 
 export class BulkWriter<T extends Item | Removal = Item> {
   /** If set, it gets each window before it is stored, and returns the items to leave out. */
   omit: ((items: readonly T[]) => Promise<ReadonlySet<T>>) | undefined;
-  /**
-   * Set it if the items have no conditions, and most of their keys are probably new. A key is then first created without
-   * an idempotency key, whose record would cost every replica as much as the key itself. A delayed attempt to create a
-   * key cannot overwrite a later value. If its outcome is unknown, the item may be stored twice.
-   */
-  expectsNewKeys = false;
   readonly #client: QuorateClient;
   readonly #errorOf: (error: Error, item: T) => Error;
   readonly #onResult: ((item: T, isApplied: boolean) => void) | undefined;
@@ -118,7 +110,6 @@ export class BulkWriter<T extends Item | Removal = Item> {
       const omitted = await this.omit(items);
       items = items.filter((item) => !omitted.has(item));
     }
-    if (this.expectsNewKeys) items = await this.#create(items);
     const results = await this.#client.batch(items.map(operationOf));
     this.#written += results.filter(({ status }) => status === 'fulfilled').length;
     for (const [index, result] of results.entries()) {
@@ -126,23 +117,5 @@ export class BulkWriter<T extends Item | Removal = Item> {
         throw this.#errorOf(result.reason, items[index]!);
       this.#onResult?.(items[index]!, result.status === 'fulfilled');
     }
-  }
-
-  /**
-   * Tries to create each key with its first item. Returns the items that remain to be stored, in order. They include those
-   * that failed for any reason, because an error must not be thrown before the earlier items are stored.
-   */
-  async #create(items: readonly T[]): Promise<T[]> {
-    const firsts = [
-      ...new Map(items.toReversed().map((item) => [item.key.toString('latin1'), item])).values(),
-    ].reverse();
-    const results = await this.#client.batch(
-      firsts.map((item) => ({ ...operationOf(item), ifNoneMatch: '*', idempotencyKey: false })),
-    );
-    const created = new Set(firsts.filter((_, i) => results[i]!.status === 'fulfilled'));
-    this.#written += created.size;
-    for (const item of created) this.#onResult?.(item, true);
-    this.expectsNewKeys = firsts.length - created.size <= MAX_EXISTING_SHARE * items.length;
-    return items.filter((item) => !created.has(item));
   }
 }

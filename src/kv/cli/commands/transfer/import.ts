@@ -39,7 +39,6 @@ async function store(
   const writer = new BulkWriter<InputItem>(client, (error, item) =>
     reworded(error, (line) => `${item.position}: ${line}`),
   );
-  writer.expectsNewKeys = true;
   let longerLogs = 0;
   writer.omit = async (window) => {
     const counters = await rewindingWrites(client, window);
