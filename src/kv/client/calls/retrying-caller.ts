@@ -5,7 +5,7 @@
  * all earlier attempts. Once one attempt may have been applied, a later failure is `OutcomeUnknown`.
  */
 import type { ErrorCode } from '../../api/index.js';
-import { abortable, childController, sleep } from '../abort.js';
+import { abortable, childController, ignore, sleep } from '../abort.js';
 import { clusterReplaced, OutcomeUnknown, outlastsTimeout, type Problem, QuorateError } from '../errors.js';
 import type { ClientClock, ClientRandom } from '../system-ports.js';
 import type { CallOptions } from '../types.js';
@@ -25,6 +25,7 @@ import type { Credentials } from './credentials.js';
 import type { Dispatcher } from './dispatcher.js';
 import type { LeaderDirectory } from './leader-directory.js';
 import type { NodeProbes } from './node-probes.js';
+import { type Leave, MAX_UNCOUNTED_BYTES, UploadWindow } from './upload-window.js';
 
 export interface CallerPorts {
   readonly sender: Pick<Dispatcher, 'attempt'>;
@@ -58,6 +59,14 @@ const MAX_INTERNAL_ERRORS = 3;
 const MAX_SUSPEND_MS = 60_000;
 /** How long after its start a call can be resumed: a record's ten minutes, less a suspend and a margin for clocks. */
 const MAX_RESUME_MS = 480_000;
+/** An upload that cannot start this long before its deadline fails unsent, instead of ending with an unknown outcome. */
+const MIN_UPLOAD_MS = 500;
+const UPLOADS_BUSY: Problem = {
+  code: 'overloaded',
+  status: 0,
+  detail: "timed out while waiting for the client's earlier uploads",
+  retryable: true,
+};
 
 type Decoder<T> = (response: CallResponse, base: string, owner: string | undefined) => T;
 
@@ -119,9 +128,11 @@ export class RetryingCaller {
   readonly #ports: CallerPorts;
   /** What `resume` needs, for as long as the application keeps the error. */
   readonly #unsettled = new WeakMap<OutcomeUnknown, { readonly call: Call; readonly state: CallState }>();
+  readonly #uploads: UploadWindow;
 
   constructor(ports: CallerPorts) {
     this.#ports = ports;
+    this.#uploads = new UploadWindow(ports.clock);
   }
 
   /**
@@ -173,6 +184,10 @@ export class RetryingCaller {
     let base: string | undefined;
     for (;;) {
       if (identity.needsDiscovery) await this.#discover(call, state, signal);
+      // Retries are not counted: they have waited already, and those for an unavailable shard would fill the window.
+      const bytes = state.attempts === 0 ? (call.body?.length ?? 0) : 0;
+      let leave = bytes > MAX_UNCOUNTED_BYTES ? this.#uploads.tryEnter(bytes) : ignore;
+      if (leave === null) [call, leave] = await this.#awaitUploads(call, state, bytes, signal);
       const remainingMs = state.deadlineMs - clock.monotonicMs();
       const scale = 2 ** Math.floor(state.timeouts / directory.size);
       // An attempt may get all the remaining time, but connecting stays limited so that other nodes can be tried.
@@ -197,6 +212,8 @@ export class RetryingCaller {
       } catch (reason) {
         credentials.rememberWrite(call, owner);
         throw reason;
+      } finally {
+        leave();
       }
       const tookMs = clock.monotonicMs() - (state.deadlineMs - remainingMs);
       if (attempt.kind !== 'failure') state.slowestMs = Math.max(state.slowestMs, tookMs);
@@ -286,6 +303,26 @@ export class RetryingCaller {
     throw this.#finalError(call, state, state.lastServerError ?? state.lastError ?? timeout);
   }
 
+  /** Waits for room in the upload window, and returns the call to send then. Throws if the call has ended meanwhile. */
+  async #awaitUploads(call: Call, state: CallState, bytes: number, signal?: AbortSignal): Promise<[Call, Leave]> {
+    const { clock, closed } = this.#ports;
+    const latestMs = state.deadlineMs - Math.min(MIN_UPLOAD_MS, (state.deadlineMs - state.startMs) / 2);
+    const giveUp = childController(signal, closed);
+    const timer = clock.after(Math.max(0, latestMs - clock.monotonicMs()), () => giveUp.abort(null));
+    const leave = await this.#uploads.enter(bytes, giveUp.signal);
+    timer.cancel();
+    giveUp.abort(null);
+    try {
+      signal?.throwIfAborted();
+      this.#checkDeadline(call, state, UPLOADS_BUSY);
+      if (leave === null) throw this.#finalError(call, state, UPLOADS_BUSY);
+      return [state.moved.aborted ? this.#carryOver(call, state) : call, leave];
+    } catch (error) {
+      leave?.();
+      throw error;
+    }
+  }
+
   /** Returns the call to send to the cluster that the client has moved to. Throws if it must not be sent there. */
   #carryOver(call: Call, state: CallState): Call {
     // A write with an unknown outcome could apply twice: the new cluster may have been restored from a backup that
@@ -307,9 +344,9 @@ export class RetryingCaller {
     closed.throwIfAborted();
   }
 
-  /** Throws if the backoff lasted too long, because the host was suspended or the process paused. */
-  #checkDeadline(call: Call, state: CallState): void {
-    const { lastError, uncertain } = state;
+  /** Throws if a wait lasted too long, because the host was suspended or the process paused. */
+  #checkDeadline(call: Call, state: CallState, lastError = state.lastError): void {
+    const { uncertain } = state;
     if (lastError === null) throw new Error('invariant: a backoff follows a failure');
     this.#checkOpen(call, state);
     if (this.#ports.clock.monotonicMs() >= state.deadlineMs)
