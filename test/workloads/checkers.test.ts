@@ -103,7 +103,7 @@ describe('locks', () => {
     result,
   });
   const stray = (token: string) => ({
-    input: { kind: 'stray write', key: 'a', token, isProtected: true },
+    input: { kind: 'stray write', key: 'a', token },
     result: true,
   });
   testChecker(

@@ -2,6 +2,7 @@
 
 import { join } from 'node:path';
 import type { SeededRandom } from '../../seeded-random.js';
+import { NEWEST_LEVEL } from '../../shardctrl/index.js';
 import { withoutLogin } from '../api/text/url.js';
 import { type ClusterView, type MapView, QuorateClient } from '../client/index.js';
 import { type DriverContext, newPrefix, type Target } from './chaos-run.js';
@@ -57,7 +58,7 @@ export async function inspect({ cluster, background, seed, workloads }: Options)
     if (background.includes('reshard') && view.balance?.auto)
       throw new Error("automatic balancing could move the same slots; turn it off with 'quorate balance --auto off'");
     const { level } = await client.admin.request('GET /v1/limits', {});
-    const unsupported = workloads.filter((workload) => (workload.level ?? level) > level);
+    const unsupported = workloads.filter((workload) => (workload.level ?? NEWEST_LEVEL - 1) > level);
     if (unsupported.length === workloads.length) throw new Error(`the workloads need a feature level above ${level}`);
     return { view, map: await client.admin.map({ waitEpoch: view.epoch }), unsupported };
   } catch (error) {

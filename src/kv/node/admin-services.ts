@@ -4,6 +4,7 @@ import { CONTROLLER_GROUP, isRecovering } from '../../shardctrl/index.js';
 import type { AdminService } from '../api/index.js';
 import type { Authenticator } from '../auth/authenticator.js';
 import type { OpenAccess } from '../auth/open-access.js';
+import { AutoFinalizer } from '../cluster/map/auto-finalizer.js';
 import type { StopGuard } from '../cluster/membership/stop-guard.js';
 import type { CommonSettings } from '../cluster/peers/common-settings.js';
 import type { PeerManager } from '../cluster/peers/peer-manager.js';
@@ -45,6 +46,7 @@ interface Dependencies {
 export class AdminServices {
   readonly monitor: Monitor;
   readonly controllerTasks: ControllerLeaderTasks;
+  readonly finalizer: AutoFinalizer;
   readonly verifier: VerifyService;
   readonly service: AdminService;
   readonly #loads: LoadService;
@@ -60,6 +62,7 @@ export class AdminServices {
     maps.onChange(() => {
       if (isRecovering(maps.map)) this.controllerTasks.check();
     });
+    this.finalizer = new AutoFinalizer(context);
     this.#balance = new BalanceService({ ...context, caller: shardClient, driver: () => this.controllerTasks.balance });
     this.verifier = new VerifyService({
       ...context,

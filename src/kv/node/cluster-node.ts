@@ -216,6 +216,7 @@ export class ClusterNode {
     this.#context.health.start();
     this.auth.start();
     this.#admin.controllerTasks.start();
+    this.#admin.finalizer.start();
     this.#shards.start();
     this.#replicas.cleaner.start();
     this.#replicas.compactor.start();
@@ -280,6 +281,7 @@ export class ClusterNode {
     this.#replicas.cleaner.close();
     this.#replicas.compactor.close();
     this.#admin.controllerTasks.close();
+    this.#admin.finalizer.close();
     this.#peers.mapWatcher.close();
     this.#replicas.reconciler.close();
     this.auth.close();

@@ -6,7 +6,6 @@
 import { type DurationHistogram, every, type NodeId, type Replica, readBarrier, type Timer } from '../../raft/index.js';
 import {
   type AutomationStatus,
-  activeLevel,
   BalanceDriver,
   CONTROLLER_GROUP,
   type ControllerCommand,
@@ -17,7 +16,6 @@ import {
   type DriverOptions,
   followsDefaultRebuild,
   isRecovering,
-  LEVEL_2,
   type LoadPort,
   MemberDriver,
   type NodeEntry,
@@ -45,7 +43,7 @@ const READ_BARRIER_TIMEOUT_MS = 2_000;
 const STABLE_AFTER_MS = 10_000;
 
 interface ControllerLeaderTasksOptions
-  extends Components<'clock' | 'random' | 'host' | 'liveness' | 'health' | 'event'> {
+  extends Components<'clock' | 'random' | 'host' | 'maps' | 'liveness' | 'health' | 'event'> {
   readonly self: NodeEntry;
   readonly proposalClock: ProposalClock;
   readonly shards: ShardPort;
@@ -143,7 +141,7 @@ export class ControllerLeaderTasks {
     }
     const [settings, rebuildAfterMs] = [machine.settings(), this.#options.defaultRebuildAfterMs];
     if (rebuildAfterMs === undefined || rebuildAfterMs === settings.rebuildAfterMs) return;
-    if (activeLevel(map) >= LEVEL_2 && followsDefaultRebuild(settings))
+    if (this.#options.maps.levelError === null && followsDefaultRebuild(settings))
       await this.#propose(replica, { kind: 'default_settings', rebuildAfterMs });
   }
 

@@ -1,7 +1,4 @@
 /** Checks keys against the limits of the cluster that is to store them, so that a restore or an import can fail early. */
-import { collectionTypeOf } from '../api/format/collection-codec.js';
-import { REDIS_LEVEL } from '../api/redis/redis-keys.js';
-import { upgradeRequired } from '../api/result.js';
 import { quotedKey } from '../api/text/key-json.js';
 import type { QuorateClient } from '../client/index.js';
 
@@ -10,41 +7,33 @@ const KEYS_NAMED = 5;
 interface Entry {
   readonly key: Buffer;
   readonly value: Uint8Array;
-  readonly contentType: string | null;
 }
 
 export class DestinationLimits {
   /** The `limits.value_bytes` of the node that responded. */
   readonly valueBytes: number;
-  /** The active feature level. */
-  readonly level: number;
   readonly #problems: string[] = [];
   #rejected = 0;
   #largestBytes = 0;
 
-  private constructor(valueBytes: number, level: number) {
+  private constructor(valueBytes: number) {
     this.valueBytes = valueBytes;
-    this.level = level;
   }
 
   static async read(client: QuorateClient): Promise<DestinationLimits> {
-    const { value_bytes: valueBytes, level } = await client.admin.request('GET /v1/limits', {});
-    return new DestinationLimits(valueBytes, level);
+    const { value_bytes: valueBytes } = await client.admin.request('GET /v1/limits', {});
+    return new DestinationLimits(valueBytes);
   }
 
   /** False if `problemOf` accepts every entry whose value has at most this size. */
   mayReject(largestValueBytes: number): boolean {
-    return largestValueBytes > this.valueBytes || this.level < REDIS_LEVEL;
+    return largestValueBytes > this.valueBytes;
   }
 
   /** Describes why the cluster cannot hold the entry, or returns null. */
-  problemOf({ key, value, contentType }: Entry): string | null {
-    if (value.length > this.valueBytes)
-      return `the value of ${quotedKey(key)} has ${value.length} bytes, but the cluster's limits.value_bytes is ${this.valueBytes}`;
-    // The HTTP API stores any content type, and after a rollback, 0.3.0 would serve these two as Redis strings.
-    const type = this.level < REDIS_LEVEL ? collectionTypeOf(contentType ?? '') : null;
-    if (type !== 'list' && type !== 'zset') return null;
-    return `${quotedKey(key)}: ${upgradeRequired('lists and sorted sets').error.detail}`;
+  problemOf({ key, value }: Entry): string | null {
+    if (value.length <= this.valueBytes) return null;
+    return `the value of ${quotedKey(key)} has ${value.length} bytes, but the cluster's limits.value_bytes is ${this.valueBytes}`;
   }
 
   /** Remembers the entry for `throwIfExceeded` if the cluster cannot hold it. */
@@ -59,10 +48,7 @@ export class DestinationLimits {
   throwIfExceeded(): void {
     if (this.#rejected === 0) return;
     const more = this.#rejected > KEYS_NAMED ? [`${this.#rejected} keys in all exceed a limit`] : [];
-    const advice =
-      this.#largestBytes > this.valueBytes
-        ? [`set limits.value_bytes to at least ${this.#largestBytes} on every node`]
-        : [];
-    throw new Error([...this.#problems, ...more, ...advice, 'nothing was changed'].join('; '));
+    const advice = `set limits.value_bytes to at least ${this.#largestBytes} on every node`;
+    throw new Error([...this.#problems, ...more, advice, 'nothing was changed'].join('; '));
   }
 }

@@ -4,7 +4,7 @@ import { rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
 import type { QuorateClient } from '../../../src/kv/client/index.js';
 import type { LocalCluster } from '../support/local-cluster.js';
 import { connectTo, type Mixed, type Moved, moveSlots, slotsOfShards, whenDone } from './plans.js';
-import { WAIT_MS } from './traffic.js';
+import { redis, WAIT_MS } from './traffic.js';
 
 const LIMITS = { maxLatencyMs: 80, maxRateBytes: 64 * 1024 * 1024 };
 const QUOTA = 'level-5/quota';
@@ -26,6 +26,17 @@ const requestsOf = (client: QuorateClient): (() => Promise<unknown>)[] => [
 ];
 
 const listWithFingerprint = ({ http }: Mixed['old']) => rawRequest(http, '/v1/kv?prefix=level-5/&fingerprint=true');
+
+const HASH = 'level-5:hash';
+const FIELDS = Array.from({ length: 1_000 }, (_, i) => `field${i} value`);
+
+/** From level 5 on, a change to one field of a large hash is logged as a `splice`. Before, it must work without one. */
+async function changeLargeHash(cluster: LocalCluster, writer: Mixed['old'], reader: Mixed['old']): Promise<void> {
+  await redis(cluster, writer.redis!, `DEL ${HASH}`, `HSET ${HASH} ${FIELDS.join(' ')}`);
+  expect(await redis(cluster, writer.redis!, `HSET ${HASH} field500 changed`)).toEqual([0]);
+  const replies = await redis(cluster, reader.redis!, `HMGET ${HASH} field0 field500 field999`, `HLEN ${HASH}`);
+  expect(replies).toEqual([['value', 'changed', 'value'], FIELDS.length]);
+}
 
 /** Call this while all nodes run the previous release. */
 export const prepareLevel5 = (cluster: LocalCluster): Promise<Moved> =>
@@ -59,6 +70,7 @@ export async function expectLevel5Off(cluster: LocalCluster, { upgraded, old }: 
   expect((await listWithFingerprint(upgraded)).status).toBe(409);
   expect((await listWithFingerprint(old)).status).toBe(400);
   expect(await connectTo(cluster, old).count({ prefix: 'level-5/' })).toBe(0);
+  await changeLargeHash(cluster, upgraded, old);
   expect(await admin.planStatus()).toMatchObject({ id: plan });
   return plan;
 }
@@ -69,6 +81,7 @@ export async function useLevel5Features(cluster: LocalCluster, first: Moved, lat
   expect(await client.incr(QUOTA, 1, { max: 1 })).toMatchObject({ value: 1n });
   await expect(client.incr(QUOTA, 1, { max: 1 })).rejects.toMatchObject({ status: 409, code: 'out_of_range' });
   await client.delete(QUOTA);
+  await changeLargeHash(cluster, cluster.nodes[0]!, cluster.nodes[1]!);
   for (const request of requestsOf(client)) await request();
   expect(String((await client.get('level-5/count'))?.value)).toBe('3');
   for (const node of cluster.nodes) {

@@ -37,6 +37,7 @@ it('tells the nodes of 0.5.0 what to do, and upgrades once all have stopped', { 
   await cluster.whenHealthy();
   await restart(cluster.nodes, {});
   await until('a healthy status', WAIT_MS, () => outputOf(cluster, ['status', '--strict']));
+  expect(await outputOf(cluster, ['upgrade', 'status'])).toContain(`active level ${NEWEST_LEVEL - 1}`);
   expect(await outputOf(cluster, ['upgrade', 'finalize'])).toContain(`active level ${NEWEST_LEVEL}`);
   expect((await client.incr('count')).value).toBe(3n);
   await outputOf(cluster, ['verify', '--watch']);

@@ -35,12 +35,10 @@ it.each([null, '7m'])('follows the configuration until an operator chooses %s', 
 it.each([
   [null, '5m'],
   ['7m', '7m'],
-])('turns %s into %s when an upgrade is finalized', async (before, after) => {
+])('turns %s into %s in a cluster from the first feature level', async (before, after) => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, level: FIRST_LEVEL });
   if (before !== null) await choose(cluster, before);
-  await restartWith(cluster, 300_000);
-  expect(await rebuildAfter(cluster)).toBe(before);
   expect(cluster.controller().settings()).not.toHaveProperty('rebuildAfterSource');
-  unwrap(await cluster.settle(cluster.node('n1').admin.finalizeUpgrade({}, 8_000)));
+  await restartWith(cluster, 300_000);
   expect(await rebuildAfter(cluster)).toBe(after);
 });

@@ -1,7 +1,7 @@
 /** Undoing plans, and reshards that change only what their request names. */
 import { describe, expect, it } from 'vitest';
 import type { ReshardRequest } from '../../../src/kv/api/index.js';
-import { formatSlots, LEVEL_3 } from '../../../src/shardctrl/index.js';
+import { formatSlots } from '../../../src/shardctrl/index.js';
 import { expectAll, fill, mapOf } from '../../support/membership.js';
 import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
@@ -162,11 +162,6 @@ describe('an undo', () => {
     expect(layout()).toEqual(before);
     await expectAll(cluster, 'n2');
     expect(cluster.errors).toEqual([]);
-  });
-
-  it('needs a finalized upgrade', async () => {
-    const { reshard, tryUndo } = await start({ level: LEVEL_3 });
-    expect(errorOf(await tryUndo((await reshard({ shards: 6 })).id)).code).toBe('upgrade_required');
   });
 });
 

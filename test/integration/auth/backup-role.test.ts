@@ -4,6 +4,7 @@ import { formatToken } from '../../../src/kv/api/auth/token.js';
 import { hashToken } from '../../../src/kv/auth/authenticator.js';
 import { createPrincipal } from '../../../src/kv/auth/principal.js';
 import { Clients } from '../../../src/kv/server/admission/clients.js';
+import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { APP_GRANTS, secureCluster } from './secure-cluster.js';
 
 const ROLE = '/v1/admin/roles/backup';
@@ -13,7 +14,7 @@ const tokens = [{ hash: hashToken(IMPORTED), name: 'imported', roles: ['backup']
 const BUILT_IN = { roles: [], tokens };
 const USER_DEFINED = { roles: [{ name: 'backup', grants: APP_GRANTS }], tokens };
 
-async function start(level = 2) {
+async function start(level = NEWEST_LEVEL) {
   const secure = await secureCluster({ level });
   const { cluster, call, asRoot } = secure;
   const createToken = async () => (await asRoot('POST /v1/admin/tokens', { name: 'job', roles: ['backup'] })).json();
@@ -21,17 +22,15 @@ async function start(level = 2) {
     ...((await call(token, 'GET /v1/admin/access')).status < 300 ? ['backup'] : []),
     ...((await call(token, 'PUT /v1/kv/app/k')).status < 300 ? ['write'] : []),
   ];
-  async function finalize(): Promise<void> {
+  async function upgrade(): Promise<void> {
+    for (const id of cluster.machines.keys()) cluster.kill(id, 'power-cut');
     for (const [id, machine] of cluster.machines) {
-      cluster.kill(id, 'power-cut');
-      machine.supportedLevel = 2;
+      machine.supportedLevel = NEWEST_LEVEL;
       await cluster.start(id);
-      await cluster.untilHealthy();
     }
-    expect(await asRoot('POST /v1/admin/upgrade/finalize')).toMatchObject({ status: 200 });
-    await cluster.until(() => cluster.nodes.every(({ maps }) => maps.level === 2), 'feature level 2');
+    await cluster.untilHealthy();
   }
-  return { ...secure, createToken, rightsOf, finalize };
+  return { ...secure, createToken, rightsOf, upgrade };
 }
 
 it('takes a backup, which is audited except for its settings, pages and renewals', async () => {
@@ -54,10 +53,9 @@ it('uses the admin memory pool on admin routes only', () => {
   expect(clients.of(principal, undefined, false).pool).toBe(clients.pools.data);
 });
 
-it('needs a finalized upgrade, and then cannot be redefined or deleted', { tags: 'slow' }, async () => {
-  const { asRoot, createToken, rightsOf, finalize } = await start(1);
-  expect(await createToken()).toMatchObject({ code: 'upgrade_required' });
-  await finalize();
+it('cannot be redefined or deleted after an upgrade from the first feature level', { tags: 'slow' }, async () => {
+  const { asRoot, createToken, rightsOf, upgrade } = await start(1);
+  await upgrade();
   expect((await asRoot(`PUT ${ROLE}`, { grants: APP_GRANTS })).status).toBe(409);
   expect((await asRoot(`DELETE ${ROLE}`)).status).toBe(409);
   expect(await rightsOf((await createToken()).token)).toEqual(['backup']);
@@ -66,9 +64,9 @@ it('needs a finalized upgrade, and then cannot be redefined or deleted', { tags:
 it('is shadowed by a role from before the upgrade, whose tokens never get to take backups', {
   tags: 'slow',
 }, async () => {
-  const { asRoot, issue, createToken, rightsOf, finalize } = await start(1);
+  const { asRoot, issue, createToken, rightsOf, upgrade } = await start(1);
   const { token } = await issue('backup');
-  await finalize();
+  await upgrade();
   expect(await rightsOf(token)).toEqual(['write']);
   expect((await asRoot(`PUT ${ROLE}`, { grants: [] })).status).toBe(200);
   expect((await asRoot(`GET ${ROLE}`)).json().built_in).toBe(false);
@@ -91,10 +89,9 @@ it('imports a user-defined role only while no token has the built-in role', asyn
 });
 
 it('imports tokens of the built-in role only while it is not shadowed', { tags: 'slow' }, async () => {
-  const { asRoot, issue, rightsOf, finalize } = await start(1);
+  const { asRoot, issue, rightsOf, upgrade } = await start(1);
   await issue('backup');
-  expect((await asRoot(IMPORT, BUILT_IN)).json().code).toBe('upgrade_required');
-  await finalize();
+  await upgrade();
   expect((await asRoot(IMPORT, BUILT_IN)).text).toContain("delete the cluster's own role");
   await asRoot(`DELETE ${ROLE}`);
   await asRoot(IMPORT, BUILT_IN);

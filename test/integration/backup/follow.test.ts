@@ -303,12 +303,10 @@ describe('the command', SLOW, () => {
     expect(await values(await next())).toEqual({ k: 'v' });
   });
 
-  it('stops for another key, and for a cluster of another feature level', async () => {
+  it('stops for another key, and for a cluster of a newer feature level', async () => {
     const { cluster, once, follow } = await setUp();
     await once();
     await expect(cluster.settle(follow({ secret: Buffer.alloc(32) }).done)).rejects.toThrow('.json is not encrypted');
-    const old = await setUp(await SimCluster.healthy({ nodes: 3, shards: 1, level: 1 }));
-    await expect(old.cluster.settle(old.follow().done)).rejects.toMatchObject({ code: 'upgrade_required' });
     const newer = await setUp(await SimCluster.healthy({ nodes: 3, shards: 1, level: NEWEST_LEVEL + 1 }));
     await expect(newer.cluster.settle(newer.follow().done)).rejects.toThrow('use a newer version');
   });

@@ -9,8 +9,8 @@ import { Gate } from './gates.js';
 const CHANGES = /-changes-/;
 
 /** Writes a chain with every kind of file. */
-async function withChain(secret: Buffer | null = null, level?: number) {
-  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, ...(level && { level }) });
+async function withChain(secret: Buffer | null = null) {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   const backup = await setUp(cluster, new MemoryTarget(), secret);
   const { client, storage, once } = backup;
   await cluster.settle(client.grantLease({ ttlMs: 600_000 }));
@@ -76,12 +76,6 @@ it('withdraws the corrupt points from the status and the spans until the new bas
   await next();
   expect((await status()).findings).toEqual([]);
   expect((await find()).spans).toHaveLength(2);
-});
-
-it('heals before an upgrade is finalized', async () => {
-  const { once, values, pathOf, flip } = await withChain(null, 2);
-  flip(pathOf(CHANGES));
-  expect(await values(await once())).toMatchObject({ k: 'c' });
 });
 
 it.each(['intact', 'corrupt'])(

@@ -10,10 +10,10 @@ import { Gate } from './gates.js';
 const YEAR_MS = 365 * 86_400_000;
 
 /** In each cluster, the key `k` has the cluster's name. */
-async function twoClusters(level?: number) {
+async function twoClusters() {
   const storage = new MemoryTarget();
   const start = async (name: string, seed: number) => {
-    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, seed, ...(level && { level }) });
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, seed });
     await cluster.put('n1', 'k', name);
     return setUp(cluster, storage);
   };
@@ -39,8 +39,8 @@ it.each([YEAR_MS, -YEAR_MS])("keeps a former owner's retention if the new clocks
   for (const { id } of a.points) expect([...storage.files.keys()].join()).not.toContain(id);
 });
 
-it.each([2, 3])('ignores a point that the former owner completes after the takeover, at level %i', async (level) => {
-  const { a, b } = await twoClusters(level);
+it('ignores a point that the former owner completes after the takeover', async () => {
+  const { a, b } = await twoClusters();
   const gate = new Gate();
   let isStalled = false;
   const { done } = a.follow({ intervalMs: 10_000, beforeChange: () => isStalled && gate.pass() });
@@ -104,7 +104,7 @@ it('starts without the controller if it needs no roles and tokens', async () => 
 describe('a target to which two clusters wrote with release 0.4.0', () => {
   /** `a` writes for ten seconds, and `b` for ten seconds from `delayMs` on. */
   async function writeBoth(delayMs: number) {
-    const { storage, a, b } = await twoClusters(2);
+    const { storage, a, b } = await twoClusters();
     await b.cluster.scheduler.runFor(delayMs);
     for (const { cluster, follow, points } of [a, b]) {
       const own = new MemoryTarget();
@@ -113,7 +113,7 @@ describe('a target to which two clusters wrote with release 0.4.0', () => {
       kill();
       for (const [name, bytes] of own.files) if (name !== OWNER_FILE) storage.files.set(name, bytes);
       let previous: StoredPoint | null = null;
-      for (const { keep_ms: _, ...point } of points) {
+      for (const { keep_ms: _, receipt: __, ...point } of points) {
         const { stored, bytes } = encodePoint({ ...point, previous }, null);
         storage.files.set(pointFolder(point.order) + point.name, bytes);
         previous = stored;

@@ -89,10 +89,3 @@ test('does not return a lock to its holder as if it were the record', () =>
         message: expect.stringContaining('stores a held lock'),
       });
   }));
-
-test('waits for a broken lock that is about to expire', () =>
-  simulate(async ({ client, other }) => {
-    const broken = await other.lock(KEY);
-    await client.touch(KEY, '500ms');
-    expect((await client.lock(KEY)).token).toBeGreaterThan(broken.token);
-  }, BREAKABLE_LOCKS));

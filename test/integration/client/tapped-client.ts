@@ -56,7 +56,7 @@ interface Scene {
 
 type Shape = Partial<Parameters<typeof SimCluster.healthy>[0]>;
 
-/** A cluster whose upgrade from 0.5.0 is not finalized, so that a write to a lock's key still breaks the lock. */
+/** A cluster at the last feature level at which a write to a lock's key breaks the lock. */
 export const BREAKABLE_LOCKS: Shape = { level: LEVEL_3 };
 
 /** Runs `play` on three nodes and two shards while simulated time advances. */

@@ -252,14 +252,6 @@ it.each([[['1', 'id']], [['0']]])(
   },
 );
 
-it('rejects only the new features until the upgrade is finalized', async () => {
-  const { client } = await start({ level: 1 });
-  const upgrade = error(/^ERR to use .* 'quorate upgrade finalize'/);
-  expect(await client.run('set k1 v', 'rpush l a', 'sadd k2 a', 'zadd z 1 a')).toEqual([OK, upgrade, 1, upgrade]);
-  expect(await client.run(mset(keys(1_001)), 'pubsub numpat')).toEqual([upgrade, 0]);
-  expect(await client.run(['exists', ...keys(3_000)], ['del', ...keys(3_000)])).toEqual([2, 2]);
-});
-
 it('shares commits between the calls of a script that has a hot key among its undeclared ones', async () => {
   const { cluster, redis } = await start({ shards: 1 });
   const clients = times(30, (i) => redis.connect(`n${1 + (i % 3)}`));

@@ -2,10 +2,9 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.js';
 import { LOCKED } from '../../../src/kv/storage/store/index.js';
-import { LEVEL_2, LEVEL_3 } from '../../../src/shardctrl/index.js';
 import { mapOf } from '../../support/membership.js';
 import { put, SimCluster } from '../../support/sim-cluster.js';
-import { expectNoLeftovers, keyOn, readAll, run, send, transfer } from '../txn/helpers.js';
+import { expectNoLeftovers, keyOn, readAll, run, send, transfer, useSoloCommits } from '../txn/helpers.js';
 
 it('does not return a leadership to a node that has announced its stop', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
@@ -18,10 +17,11 @@ it('does not return a leadership to a node that has announced its stop', async (
 });
 
 it.each([
-  ['solo commits', LEVEL_2],
-  ['shared commits', LEVEL_3],
-])('completes forwarded transactions that wait for another shard, with %s', async (_, level) => {
-  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, level });
+  ['solo commits', useSoloCommits],
+  ['shared commits', () => {}],
+])('completes forwarded transactions that wait for another shard, with %s', async (_, setUp) => {
+  setUp();
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   const [from, to] = [keyOn(cluster, 1, 'a'), keyOn(cluster, 2, 'b')];
   const stopped = cluster.leaderOf(1)!;
   const node = ['n1', 'n2', 'n3'].find((id) => id !== stopped)!;

@@ -1,9 +1,7 @@
 /** Which clusters a restored cluster counts as its ancestors. */
 import { expect, it, vi } from 'vitest';
-import { QuorateError } from '../../../src/kv/client/index.js';
 import { isOfAncestor } from '../../../src/kv/tools/backup/ancestry.js';
 import type { Restorable } from '../../../src/kv/tools/backup/archive/backup-reader.js';
-import { LEVEL_3 } from '../../../src/shardctrl/model/feature-level.js';
 import { keyRecords } from '../../kv/tools/backup/sample-backup.js';
 import { backupOf, Destination, INTERRUPTED } from '../../sim/restore/destination.js';
 import { collectBackup } from '../../support/collect-backup.js';
@@ -38,12 +36,14 @@ it('does not count an aborted restore', async () => {
   expect(await descends(destination, restored)).toBe(false);
 });
 
-it('recognizes the restored backup below level 4, also on a node without the route', async () => {
-  const destination = await Destination.start({ level: LEVEL_3 });
+it('recognizes the backup of a restore that has recorded no ancestors, as below feature level 4', async () => {
+  const destination = await Destination.start();
+  const { admin } = destination.client;
+  const request = admin.request.bind(admin);
+  vi.spyOn(admin, 'request').mockImplementation((route, input, options) =>
+    request(route, route === 'PUT /v1/admin/restore' ? { ...input, ancestors: undefined } : input, options),
+  );
   await destination.restore(restored);
   expect(destination.cluster.controller().map()!.restore).not.toHaveProperty('ancestors');
   expect([await descends(destination, restored), await descends(destination, sibling)]).toEqual([true, false]);
-  const missing = new QuorateError({ code: 'not_found', status: 404, detail: 'no such route' });
-  vi.spyOn(destination.client.admin, 'request').mockRejectedValueOnce(missing);
-  expect(await descends(destination, restored)).toBe(true);
 });

@@ -22,6 +22,7 @@ it('never reports a node as ready that has skipped a release, and lets it go bac
   expect(admin.readiness()).toMatchObject({ ready: false, checks: [{ detail: expect.stringContaining(ADVICE) }] });
   expect(cluster.errors.join()).toMatch(new RegExp(`peer n3 refused: unknown_version: n1 .*${ADVICE}`));
   await cluster.put('n1', 'k', 'v');
+  expect(cluster.machine('n3').minLevel).toBe(TOO_OLD);
   await restart(cluster, ['n3'], PREVIOUS);
   await cluster.untilHealthy();
   expect(await cluster.value('n3', 'k')).toBe('v');

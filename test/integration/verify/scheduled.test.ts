@@ -5,7 +5,7 @@ import { propose } from '../../../src/kv/cluster/rpc/waiting.js';
 import { verificationStatusOf } from '../../../src/kv/maintenance/verify/schedule.js';
 import { recordKey } from '../../../src/kv/storage/store/format/key-layout.js';
 import { encodeControllerCommand, NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
-import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { followerOf, keyOf, openSnapshots, populatedCluster, RECORD_TABLE, tamper, verify } from './verify-helpers.js';
 
 const TIMEOUT_MS = 5_000;
@@ -213,15 +213,11 @@ describe('the schedule', { tags: 'slow' }, () => {
     expect([1, 2].filter((shard) => record(cluster, shard))).toHaveLength(1);
   });
 
-  it('starts when an upgrade is finalized', async () => {
+  it('starts in a cluster from the first feature level', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, level: 1 });
     for (const machine of cluster.machines.values()) machine.supportedLevel = NEWEST_LEVEL;
     await restartAll(cluster);
-    const rejected = await cluster.settle(admin(cluster).changeSettings({ verify_every: '10s' }, TIMEOUT_MS));
-    expect(errorOf(rejected)).toMatchObject({ code: 'upgrade_required' });
-    expect((await verify(cluster)).result).toBe('clean');
-    expect((await status(cluster)).verification).toBeUndefined();
-    unwrap(await cluster.settle(admin(cluster).finalizeUpgrade({}, TIMEOUT_MS)));
+    await cluster.untilHealthy();
     expect((await status(cluster)).verification).toMatchObject({ result: 'pending', overdue: false });
     await schedule(cluster, '10s');
     await untilResult(cluster, 'clean');

@@ -1,7 +1,7 @@
 /** Watches across slot moves, retired shards, snapshots, lagging replicas and outages. */
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { LEVEL_3, LEVEL_4 } from '../../../src/shardctrl/index.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { CursorCodec } from '../../../src/kv/api/watch/watch-cursor.js';
+import { SimCluster } from '../../support/sim-cluster.js';
 import { reshard } from '../scenarios/helpers.js';
 import { moveKey, ownerOf, rejection, TestWatch } from './test-watch.js';
 
@@ -89,20 +89,14 @@ describe.each([
   });
 });
 
-it('keeps the kind of a cursor for a hash tag across an upgrade, so that nodes of the previous release accept it', async () => {
-  cluster = await SimCluster.healthy({ nodes: 3, shards: 2, level: LEVEL_3 });
-  const restart = async (id: string) => {
-    cluster.kill(id);
-    cluster.machine(id).supportedLevel = LEVEL_4;
-    await cluster.start(id);
-    await cluster.untilHealthy();
-  };
-  for (const id of cluster.machines.keys()) await restart(id);
+it('resumes the watch of a hash tag from the cursor of a prefix, as clusters below feature level 4 gave out', async () => {
+  cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   const query = 'prefix=%7Ba%7D';
   const shardsIn = (bookmark: string): number => bookmark.split('.').length - 2;
-  const before = await TestWatch.bookmark(cluster, query);
-  unwrap(await cluster.settle(cluster.node('n1').admin.finalizeUpgrade({}, 8_000)));
-  await cluster.until(() => cluster.nodes.every(({ maps }) => maps.level === LEVEL_4), 'the upgrade');
+  const codecOf = (prefix: string) =>
+    new CursorCodec(cluster.controller().map()!.clusterId, { kind: 'prefix', bytes: Buffer.from(prefix) });
+  const ofAllKeys = new URLSearchParams(await TestWatch.bookmark(cluster, 'prefix=')).get('cursor')!;
+  const before = `${query}&cursor=${codecOf('{a}').encode(codecOf('').decode(ofAllKeys)!)}`;
   const after = await TestWatch.bookmark(cluster, query);
   expect([before, after].map(shardsIn)).toEqual([2, 1]);
   await cluster.put('n1', '{a}1', '0');

@@ -94,8 +94,8 @@ export const SHARED_COMMIT_MUTANTS: readonly TestedMutant[] = [
     name: 'large-member-shares',
     property: 'a wide or large transaction runs alone',
     file: 'src/kv/data/txn/coordinator.ts',
-    find: '&& mayShare(txn)',
-    replace: '',
+    find: 'mayShare(txn) ?',
+    replace: 'true ?',
     test: ['test/integration/txn/sharing.slow.test.ts', 'is bounded'],
   },
   {

@@ -113,9 +113,7 @@ const cluster = component('Cluster', {
     .nullable()
     .optional()
     .describe('Null if there is none; absent if the controller has no leader'),
-  verification: verificationStatus
-    .optional()
-    .describe('Absent below feature level 2, or if no member of the controller responds'),
+  verification: verificationStatus.optional().describe('Absent if no member of the controller responds'),
   upgrade: upgrade.optional().describe('Present while an upgrade is not finalized'),
   restore: restore.optional().describe('Present while a restore keeps the cluster closed'),
   missing_replicas: z.array(missingReplica).describe('Replicas on nodes that are down'),

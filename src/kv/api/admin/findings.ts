@@ -23,6 +23,7 @@ const WARNING = { severity: 'warning', blocks_stop: false } as const;
 const KINDS = {
   replica_diverged: CRITICAL,
   restore_in_progress: CRITICAL,
+  level_too_low: CRITICAL,
   no_leader: CRITICAL,
   majority_lost: CRITICAL,
   keys_locked: CRITICAL,

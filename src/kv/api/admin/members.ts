@@ -77,7 +77,7 @@ export const memberRoutes = {
     response: node,
     errors: {
       404: 'The node does not exist',
-      409: 'The node has already been removed, or the upgrade is not finalized',
+      409: 'The node has already been removed',
     },
   },
   okToStop: {
@@ -99,7 +99,7 @@ export const memberRoutes = {
     status: 202,
     errors: {
       404: 'The node does not exist',
-      409: 'The node is running with its data or is being drained, or the upgrade is not finalized',
+      409: 'The node is running with its data or is being drained',
       422: 'One of its groups has no majority without it',
     },
   },

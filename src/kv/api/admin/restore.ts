@@ -55,7 +55,7 @@ export const restoreRoutes = {
       keys: integerIn(0),
       revision: integerIn(0, MAX_REVISION).describe("The highest revision counter of the backup's shards"),
       clock_ms: integerIn(0).describe('The Unix time of the backup. Uploaded records expire at Unix times.'),
-      ancestors: ancestors.optional().describe("The backup's cluster and its ancestors. Needs feature level 4"),
+      ancestors: ancestors.optional().describe("The backup's cluster and its ancestors"),
     }),
     response: restore,
     status: 202,

@@ -45,7 +45,7 @@ const settings = component('Settings', {
     .meta({ pattern: DURATION_PATTERN.source })
     .nullable()
     .optional()
-    .describe('How often each shard is verified; null disables the schedule. Absent below feature level 2'),
+    .describe('How often each shard is verified; null disables the schedule'),
   audit_writes: auditedPrefixes
     .optional()
     .describe(

@@ -1,10 +1,6 @@
 /** Where the keys of the Redis protocol are stored. See docs/redis.md. */
 export const REDIS_DATABASES = 16;
 export const REDIS_PREFIX = 'redis/';
-/** The feature level of lists, sorted sets, and steps that write over 1,000 keys. */
-export const REDIS_LEVEL = 2;
-/** The feature level from which concurrent transactions share a commit. */
-export const SHARED_COMMIT_LEVEL = 3;
 /** The feature level from which a write sends only the bytes of a value that it changes. */
 export const SPLICE_LEVEL = 5;
 

@@ -106,7 +106,7 @@ export interface Workload {
   readonly description: string;
   /** True if it cannot run on an existing cluster. */
   readonly needsTestbed?: boolean;
-  /** The feature level that an existing cluster must have reached. */
+  /** The feature level that an existing cluster must have reached. Default: that of the previous release. */
   readonly level?: number;
   /** True if its invariant is not checked at all without the final reads. */
   readonly needsFinish?: boolean;

@@ -18,6 +18,11 @@ export class NodeLevels {
     this.#save = save;
   }
 
+  /** The lowest active level at which this node serves clients: that of the previous release. */
+  get lowestServed(): number {
+    return this.supported - 1;
+  }
+
   /** The minimum level of the data directory. A build that does not support it refuses to start there. */
   get min(): number {
     return this.#min;

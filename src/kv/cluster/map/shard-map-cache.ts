@@ -24,10 +24,13 @@ import {
   unionSlots,
 } from '../../../shardctrl/index.js';
 import { type ApiError, upgradeRequired } from '../../api/result.js';
+import type { NodeLevels } from './node-levels.js';
 
 const NO_NODES: readonly NodeId[] = [];
 
 export class ShardMapCache {
+  /** What `AutoFinalizer` is waiting for, as part of `levelError`. */
+  levelObstacle: string | null = null;
   #map: ShardMap | null = null;
   #owner = new Int32Array(SLOT_COUNT);
   /** The slots whose owner comes from a hint. Kept as ranges for speed: requests wait while a hint is applied. */
@@ -38,9 +41,9 @@ export class ShardMapCache {
   #retired: readonly GroupId[] = [];
   #histories = new Map<GroupId, Tombstone>();
   readonly #listeners = new Set<() => void>();
-  readonly #levels: { readonly min: number };
+  readonly #levels: Pick<NodeLevels, 'min' | 'lowestServed'>;
 
-  constructor(levels = { min: FIRST_LEVEL }) {
+  constructor(levels = { min: FIRST_LEVEL, lowestServed: FIRST_LEVEL }) {
     this.#levels = levels;
   }
 
@@ -73,10 +76,22 @@ export class ShardMapCache {
     return this.#map === null ? { code: 'unavailable', detail: 'this node has no shard map yet' } : null;
   }
 
+  /**
+   * The error for a data request while the cluster is below the level of the previous release, whose features requests
+   * use without a check. Null from that level on, and before the first map.
+   */
+  get levelError(): ApiError | null {
+    const { lowestServed } = this.#levels;
+    if (this.#map === null || this.level >= lowestServed) return null;
+    const state = `keys are not served until the cluster has raised its feature level from ${this.level} to ${lowestServed}`;
+    return { code: 'unavailable', detail: this.levelObstacle ? `${state}: waiting for ${this.levelObstacle}` : state };
+  }
+
   /** Returns null if `level` is active, and otherwise the error for a request that uses `feature`. */
   requireLevel(level: number, feature: string): ApiError | null {
     if (level <= this.level) return null;
     if (this.#map === null) return this.noMapError;
+    if (level <= this.#levels.lowestServed) return this.levelError;
     // The map may be stale, but a level cannot be active unless this node's data directory requires it.
     if (level > this.#levels.min) return upgradeRequired(feature).error;
     return { code: 'unavailable', detail: `cannot use ${feature} yet: 'quorate upgrade finalize' has not completed` };

@@ -64,7 +64,7 @@ export class OutdatedPeers {
   #adviceFor({ node: { id }, supportedLevel }: Heartbeat): string | null {
     const { maps, levels } = this.#options;
     const level = targetLevel(maps.map);
-    const isUnsupported = supportedLevel < levels.supported - 1;
+    const isUnsupported = supportedLevel < levels.lowestServed;
     // A member can lack the level if it was downgraded before it got its first map. The controller rejects other nodes.
     if (supportedLevel < level && (isUnsupported || incarnationOf(maps.map, id) !== undefined))
       return `${id} does not support feature level ${level} and is disconnected; upgrade it`;

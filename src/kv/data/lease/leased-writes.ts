@@ -1,7 +1,6 @@
 /** Runs the writes that name a lease. Each becomes a transaction that also adds its key to the lease's members. */
 import { asBuffer } from '../../../raft/byte-reader.js';
 import type { Timer } from '../../../raft/index.js';
-import { LEVEL_3 } from '../../../shardctrl/index.js';
 import { OP_TRAITS } from '../../api/data/op-traits.js';
 import { membersKey } from '../../api/format/lease-codec.js';
 import type {
@@ -16,7 +15,6 @@ import type {
   TxnRequest,
 } from '../../api/index.js';
 import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { lockName } from '../../storage/store/index.js';
 import { prune } from './members.js';
@@ -90,7 +88,6 @@ const isFull = (outcome: TxnOutcome): boolean => outcome.kind === 'failed' && ou
 
 interface LeasedWritesOptions extends StoreOptions {
   readonly failed: (error: unknown) => void;
-  readonly maps: Pick<ShardMapCache, 'level'>;
 }
 
 export class LeasedWrites {
@@ -160,9 +157,9 @@ export class LeasedWrites {
     this.#queues.delete(queueName);
   }
 
-  /** Puts with idempotency keys need a transaction each. From feature level 3 on, those run at once and share a commit. */
+  /** Puts with idempotency keys need a transaction each. Those run at once and share a commit. */
   async #runRound(queue: Set<QueuedPut>): Promise<void> {
-    const keyed = this.#options.maps.level < LEVEL_3 ? [] : takeKeyedPuts(queue);
+    const keyed = takeKeyedPuts(queue);
     if (keyed.length <= 1) return this.#putAll(keyed.length === 0 ? takePuts(queue) : keyed);
     const outcomes = await Promise.all(
       keyed.map(async (queued) => {

@@ -1,12 +1,10 @@
 /** Acquires, releases and describes fair locks. See docs/design/leases.md. */
 
-import { LEVEL_2 } from '../../../shardctrl/index.js';
 import { leaseIdOf, lockHolderOf, quotedLockName, type ReleaseRequest } from '../../api/data/leases.js';
 import { decodeQueue, FOREVER_MS, leaseKey, queueKey } from '../../api/format/lease-codec.js';
 import type { AcquireRequest, KvOutcome, LockState, RequestContext } from '../../api/index.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
 import { mayHaveApplied, type WriteAudit } from '../../auth/write-audit.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { delay } from '../../cluster/rpc/waiting.js';
 import type { LeasedWrites } from './leased-writes.js';
@@ -20,10 +18,8 @@ const ABANDONED_MS = 5_000;
 const PROMPT_MS = 250;
 /** How long finding the reason for `lock_held` may delay that response. */
 const MAX_EXPLAIN_MS = 1_000;
-const ABOUT_TO_EXPIRE_MS = 1_000;
 
 interface LocksOptions extends LockWaitsOptions {
-  readonly maps: Pick<ShardMapCache, 'level'>;
   readonly writes: LeasedWrites;
   readonly audit: WriteAudit;
   /** The cluster time. */
@@ -57,9 +53,7 @@ async function isRecord(calls: StoreCalls, name: Buffer): Promise<boolean> {
   if (seen !== null && lockHolderOf(seen.value, seen.lease) !== null) return false;
   const found = await calls.get(name);
   if (!found.ok || found.value === null) return false;
-  const { value, lease, expiresInMs } = found.value;
-  // Below feature level 4, a touch with a short TTL breaks a lock and removes its lease. That must not fail its waiters.
-  return lockHolderOf(value, lease) === null && (expiresInMs === null || expiresInMs > ABOUT_TO_EXPIRE_MS);
+  return lockHolderOf(found.value.value, found.value.lease) === null;
 }
 
 /**
@@ -146,7 +140,7 @@ export class Locks {
       sequence,
       ttlMs: waitMs,
       keepsPlace,
-      hasOwnEntry: this.#options.maps.level >= LEVEL_2,
+      hasOwnEntry: true,
     } as const;
     // Without the idempotency key, a delayed attempt could take the lock again after its release.
     const idempotency = calls.newIdempotency();

@@ -79,6 +79,7 @@ class Listing {
     const collector = this.#collector;
     let hasTime = true;
     while (hasTime) {
+      if (options.maps.levelError !== null) return { kind: 'failed', error: options.maps.levelError };
       if (!options.outages.isEmpty) {
         const shards = collector.missingShards.map(({ id }) => id);
         // A page ends before a locked key, so the lock matters only once the list can get no further.

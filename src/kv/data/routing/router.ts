@@ -123,6 +123,8 @@ export class Router {
       return operation.abandon(this.#options.maps.epoch, 'this node was suspended or paused');
     operation.shard = this.#options.maps.ownerOf(operation.slot);
     if (operation.shard === 0) return this.#pending.wait(operation, { kind: 'no_map' });
+    const { levelError, epoch } = this.#options.maps;
+    if (levelError !== null) return operation.reject(epoch, levelError);
     if (!this.#options.outages.isEmpty && this.#failIfLost(operation)) return;
     operation.attempt++;
     if (operation.isWrite) this.#attemptWrite(operation);

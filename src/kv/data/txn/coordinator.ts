@@ -10,7 +10,6 @@
  * request's deadline. See docs/design/transactions.md.
  */
 import type { GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
-import { LEVEL_3 } from '../../../shardctrl/index.js';
 import { inSpan, type Span } from '../../api/telemetry/tracing.js';
 import type { KeyMatcher } from '../../cluster/executor/held-writes.js';
 import type { TxnCoordinator } from '../../cluster/executor/local-executor.js';
@@ -161,7 +160,7 @@ export class Coordinator implements TxnCoordinator {
     // (see `seemsRefuted`). Try that first if the transaction would otherwise have to wait. If the home cannot answer
     // after all, the result is `blocked`, and the transaction takes the usual path.
     const mayWait = !isLocal || kvMachineOf(home).txns.locks.size > 0;
-    let result = mayWait && maps.level >= LEVEL_3 && seemsRefuted(home, txn) ? await runAtHome(true) : LOCKED;
+    let result = mayWait && seemsRefuted(home, txn) ? await runAtHome(true) : LOCKED;
     if (result.kind === 'blocked') result = await (isLocal ? runAtHome(false) : this.#runAcrossShards(transaction));
     if (result.kind === 'too_large') result = await this.#runAcrossShards(transaction);
     // `slot` is set if a shard did not serve that slot. The map cache may have named the shard because of a *hint*, an
@@ -173,10 +172,7 @@ export class Coordinator implements TxnCoordinator {
   async #runAcrossShards(transaction: Transaction): Promise<Proposed> {
     const { txn } = transaction;
     if (this.#results.size >= MAX_RUNNING) return OVERLOADED;
-    const running =
-      this.#options.maps.level >= LEVEL_3 && mayShare(txn)
-        ? this.#runAsMember(transaction)
-        : this.#runSolo(transaction);
+    const running = mayShare(txn) ? this.#runAsMember(transaction) : this.#runSolo(transaction);
     this.#results.set(transaction, running);
     try {
       return await running;

@@ -322,6 +322,7 @@ export class ReadOnlyTransactions {
     let error: ApiError | undefined;
     try {
       for (let hasTime = true; hasTime;) {
+        if (maps.levelError !== null) return maps.levelError;
         const result = await this.#runRound(reading);
         if (Array.isArray(result)) {
           snapshot.count('txn');

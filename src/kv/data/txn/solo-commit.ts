@@ -1,6 +1,6 @@
 /**
  * One attempt to commit a single transaction across shards. It serves the transactions that are too large for a
- * `SharedCommit` or have ranges, and all below feature level 3. Each shard evaluates its own *part* of the transaction,
+ * `SharedCommit` or have ranges. Each shard evaluates its own *part* of the transaction,
  * so stored values need not pass through the log of the *home*, the shard that this node leads and whose log decides.
  *
  * 1. The home applies `txn_begin`, which stores a *pending record* of the attempt and prepares the home's part.

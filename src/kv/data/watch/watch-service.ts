@@ -1,6 +1,5 @@
 /** Admits and tracks the watches that clients open on this node. See docs/design/watch.md. */
 
-import { LEVEL_4 } from '../../../shardctrl/index.js';
 import { rangeOf, slotOfRange } from '../../api/data/key-range.js';
 import type { ApiError, RequestContext, WatchEvent, WatchFilter, WatchRequest, WatchStream } from '../../api/index.js';
 import { type Allowance, UNLIMITED } from '../../api/limits/allowance.js';
@@ -59,7 +58,8 @@ export class WatchService {
 
   async watch(request: WatchRequest, context: RequestContext): Promise<Result<WatchStream>> {
     const { maps, outages } = this.#options;
-    if (maps.noMapError !== null) return { ok: false, error: this.#closed ? SHUTTING_DOWN : maps.noMapError };
+    const unavailable = maps.noMapError ?? maps.levelError;
+    if (unavailable !== null) return { ok: false, error: this.#closed ? SHUTTING_DOWN : unavailable };
     const filter = this.#narrow(request);
     const codec = new CursorCodec(maps.map!.clusterId, filter);
     const cursor = request.cursor === null ? null : codec.decode(request.cursor);
@@ -92,14 +92,13 @@ export class WatchService {
 
   /**
    * Turns a prefix that lies within one slot into a `tag`, so that the watch does not depend on the other shards. The two
-   * kinds have different cursors, and nodes below feature level 4 reject those of a tag. A cursor keeps its kind.
+   * kinds have different cursors. A cursor keeps its kind, so that one from below feature level 4 stays valid.
    */
   #narrow({ filter, cursor }: WatchRequest): WatchFilter {
     const { maps } = this.#options;
     if (filter.kind !== 'prefix' || slotOfRange(rangeOf(filter)) === null) return filter;
     const tag = { ...filter, kind: 'tag' } as const;
-    const isTag =
-      cursor === null ? maps.level >= LEVEL_4 : new CursorCodec(maps.map!.clusterId, tag).decode(cursor) !== null;
+    const isTag = cursor === null || new CursorCodec(maps.map!.clusterId, tag).decode(cursor) !== null;
     return isTag ? tag : filter;
   }
 

@@ -5,7 +5,7 @@
 
 import * as z from 'zod';
 import type { GroupId, NodeId } from '../../../raft/index.js';
-import { LEVEL_2, parseShardName, type ShardEntry, type ShardMap, type ShardPort } from '../../../shardctrl/index.js';
+import { parseShardName, type ShardEntry, type ShardMap, type ShardPort } from '../../../shardctrl/index.js';
 import type {
   Result,
   VerifyRepair,
@@ -127,8 +127,7 @@ export class VerifyService {
 
   /** A run does not fail if the controller is unavailable: its requester still sees the result. */
   async #record(result: ShardResult): Promise<void> {
-    const { maps, controller } = this.#options;
-    if (maps.level >= LEVEL_2) await controller.propose(result, RECORD_TIMEOUT_MS);
+    await this.#options.controller.propose(result, RECORD_TIMEOUT_MS);
   }
 
   /** Creates the scheduled verification of a shard. It is not a run, so it is not listed and conflicts with none. */

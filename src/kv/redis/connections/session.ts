@@ -265,7 +265,7 @@ export class ClientSession implements Session {
   /** If the last result is that of a deletion that the store could not take at once, splits it and drops the result. */
   #splitRejected(steps: readonly Step[], results: readonly StepResult[]): readonly StepResult[] {
     const [step, reply = null] = [steps[results.length - 1]!, results.at(-1)?.reply];
-    if (!isError(reply) || (reply.code !== 'value_too_large' && reply.code !== 'upgrade_required')) return results;
+    if (!isError(reply) || reply.code !== 'value_too_large') return results;
     const at = this.#pending.findIndex((each) => each.step === step);
     if (!isDeletion(this.#pending[at]!.command?.name) || step.names.length <= MAX_NARROW_TXN_KEYS) return results;
     this.#split(at);

@@ -13,7 +13,6 @@
 
 import type { KvService } from '../../api/index.js';
 import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../api/limits/cluster-limits.js';
-import { SHARED_COMMIT_LEVEL } from '../../api/redis/redis-keys.js';
 import type { DirectCall } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
 import type { Snapshot } from '../keyspace/workspace.js';
@@ -76,7 +75,7 @@ export class Executor {
     // running MULTI blocks on those keys as direct calls.
     if (queueIds.length > 0 && !job.isPlainBlock) {
       const hot = namesOf(job).filter((name) => this.#services.hotKeys.includesAny([name]));
-      if (hot.length > 0 && this.#storeSharesCommits) this.#blocks.keepInQueues(hot);
+      if (hot.length > 0) this.#blocks.keepInQueues(hot);
     }
     const busyId = queueIds.find((id) => this.#queues.has(id));
     // A running commit can take the whole request timeout. A job that has less time left could expire in the queue
@@ -135,17 +134,12 @@ export class Executor {
     return true;
   }
 
-  /** True if the cluster's feature level lets the store combine transactions in one two-phase commit. */
-  get #storeSharesCommits(): boolean {
-    return this.store.kv.requireLevel(SHARED_COMMIT_LEVEL, 'shared commits') === null;
-  }
-
   /** Returns the direct call for a MULTI block, or null if the block cannot be one or is faster in a queue. */
   #directBlock(job: Job, snapshot: Omit<Snapshot, 'keys'>): DirectCall | null {
     const step = job.steps[0]!;
     const call = directBlock(step, snapshot);
     job.isPlainBlock = call !== null;
-    return call && this.#storeSharesCommits && this.#blocks.admit(step.names, this.#shardsOf(step.names)) ? call : null;
+    return call && this.#blocks.admit(step.names, this.#shardsOf(step.names)) ? call : null;
   }
 
   /** Returns the shards of the keys as a string, which is equal for equal sets of shards. */

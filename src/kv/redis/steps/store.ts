@@ -35,7 +35,7 @@ import {
   MAX_TXN_RESULT_BYTES,
   REQUEST_TIMEOUT_MS,
 } from '../../api/limits/cluster-limits.js';
-import { REDIS_LEVEL, SPLICE_LEVEL } from '../../api/redis/redis-keys.js';
+import { SPLICE_LEVEL } from '../../api/redis/redis-keys.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
 import { MIN_CACHED_BYTES } from '../keyspace/collection.js';
 import { KEY_BYTES, MAX_WRITTEN_NAME_BYTES, stepBytesMax } from '../keyspace/limits.js';
@@ -266,10 +266,6 @@ export class Store {
     const names = [...new Set([...writes.map(({ name }) => name), ...reads])];
     const bytes = writes.reduce((sum, write) => sum + (write.kind === 'put' ? write.value.length : 0), 0);
     return this.#whenAdmitted(names, bytes, context, async (context) => {
-      // At feature level 1, the cluster can still be rolled back to 0.3.0, which would take these types for strings.
-      const hasNewType = writes.some((write) => typeOf(write) === 'list' || typeOf(write) === 'zset');
-      const error = hasNewType ? this.kv.requireLevel(REDIS_LEVEL, 'lists and sorted sets') : null;
-      if (error !== null) return { ok: false, error };
       for (const write of writes)
         if (write.kind === 'put' && typeOf(write) && write.value.length >= NEARLY_FULL * this.#valueBytes)
           this.counts.nearlyFull++;
@@ -314,8 +310,6 @@ export class Store {
     const work = workOf(names.length, bytes);
     if (work <= UNCOUNTED_BYTES) return write(context);
     const isWide = names.length > MAX_TXN_KEYS;
-    const error = isWide ? this.kv.requireLevel(REDIS_LEVEL, `more than ${MAX_TXN_KEYS} keys in a write`) : null;
-    if (error !== null) return Promise.resolve({ ok: false, error });
     if (names.reduce((sum, { length }) => sum + length, 0) > MAX_WRITTEN_NAME_BYTES)
       return Promise.resolve(fail('value_too_large', `${LONG_NAMES}; nothing was applied`));
     const startMs = this.#monotonicMs();

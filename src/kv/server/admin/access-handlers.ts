@@ -1,18 +1,10 @@
 /** Handles the routes for roles and tokens. They also work on an open node, so that tokens can be issued in advance. */
-import {
-  BACKUP_ROLE,
-  type ControllerCommand,
-  type ControllerResult,
-  isExpiredToken,
-  LEVEL_2,
-  tokenId,
-  usesBuiltInBackupRole,
-} from '../../../shardctrl/index.js';
+import { type ControllerCommand, type ControllerResult, isExpiredToken, tokenId } from '../../../shardctrl/index.js';
 import { ANONYMOUS, type Principal } from '../../api/auth/access.js';
 import { formatToken, TOKEN_BYTES } from '../../api/auth/token.js';
 import { expiryText, tokenView } from '../../api/auth/token-view.js';
 import type { AccessSnapshot, accessRoutes, Handlers, IdentityView, RoleView } from '../../api/index.js';
-import { type Failure, fail, ok, type Result, upgradeRequired } from '../../api/result.js';
+import { type Failure, fail, ok, type Result } from '../../api/result.js';
 import { parseDuration } from '../../api/text/duration.js';
 import { announceChange, readAccess } from '../../auth/access-sync.js';
 import { hashToken } from '../../auth/authenticator.js';
@@ -23,7 +15,6 @@ import { type AdminContext, controllerTimeout, propose, rejectedCommand } from '
 const noRole = (name: string): Failure => fail('not_found', `there is no role ${name}`);
 /** Does not repeat the id, in case it is a secret. */
 const NO_TOKEN = fail('not_found', 'there is no token with this id');
-const BACKUP_FEATURE = 'the built-in role backup';
 
 export function accessHandlers(context: AdminContext): Handlers<typeof accessRoutes> {
   async function read<T>(timeoutMs: number, select: (snapshot: AccessSnapshot) => Result<T>): Promise<Result<T>> {
@@ -43,7 +34,6 @@ export function accessHandlers(context: AdminContext): Handlers<typeof accessRou
     if (result.kind === 'unknown_role') {
       const { role } = result;
       if (command.kind === 'delete_role') return noRole(role);
-      if (role === BACKUP_ROLE) return upgradeRequired(BACKUP_FEATURE);
       return fail('invalid_body', `roles: there is no role ${role}`);
     }
     await announceChange(context, deadline.remainingMs);
@@ -97,9 +87,6 @@ export function accessHandlers(context: AdminContext): Handlers<typeof accessRou
 
     exportAccess: (_, timeoutMs) => read(timeoutMs, ok),
     async importAccess({ roles, tokens, keep_used_roles: keepUsedRoles, dry_run: dryRun }, timeoutMs) {
-      // At level 1, the controller would give such tokens the grants of a stored role named `backup`.
-      const error = usesBuiltInBackupRole(roles, tokens) ? context.maps.requireLevel(LEVEL_2, BACKUP_FEATURE) : null;
-      if (error !== null) return { ok: false, error };
       const applied = await apply({ kind: 'import_access', roles, tokens, keepUsedRoles, dryRun }, timeoutMs);
       if (!applied.ok) return applied;
       const outcomes = applied.value;

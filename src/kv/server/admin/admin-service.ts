@@ -7,6 +7,7 @@ import type { AdminContext } from './admin-context.js';
 import { backupHandlers } from './backup-handlers.js';
 import { compactionHandlers } from './compaction-handlers.js';
 import { leaseHandlers } from './lease-handlers.js';
+import { gateByLevel } from './level-gate.js';
 import { memberHandlers } from './members/member-handlers.js';
 import { withMiddleware } from './middleware.js';
 import { limitMonitoring } from './monitor-limit.js';
@@ -42,5 +43,5 @@ export function createAdminService(context: AdminContext): AdminService {
     cancelVerification: ({ id }, timeoutMs) => verifier.cancel(id, timeoutMs),
     readiness: () => readiness(context),
   };
-  return withMiddleware(withMiddleware(service, guardOpenNode(context)), limitMonitoring(context.clock));
+  return [gateByLevel(context), guardOpenNode(context), limitMonitoring(context.clock)].reduce(withMiddleware, service);
 }

@@ -1,6 +1,6 @@
 /** Handles the routes that take a backup. */
 import { DecodeError } from '../../../raft/byte-reader.js';
-import { type ControllerCommand, isRestoring, LEVEL_2, parseShardName } from '../../../shardctrl/index.js';
+import { type ControllerCommand, isRestoring, parseShardName } from '../../../shardctrl/index.js';
 import { LOOKUP_KEYS } from '../../api/admin/backup.js';
 import { splitRecords } from '../../api/format/backup-page.js';
 import { checkKeyLength } from '../../api/format/page-codec.js';
@@ -12,11 +12,7 @@ import { type AdminContext, noMap, propose } from './admin-context.js';
 export function backupHandlers(context: AdminContext): Handlers<typeof backupRoutes> {
   const { maps, backups } = context;
 
-  function checkAvailable(isPoint = false): Failure | null {
-    if (maps.map === null) return noMap(context);
-    const error = isPoint ? maps.requireLevel(LEVEL_2, 'continuous backup') : null;
-    return error && { ok: false, error };
-  }
+  const checkAvailable = (): Failure | null => (maps.map === null ? noMap(context) : null);
 
   function broadcast(kind: 'renew' | 'release', id: string) {
     backups.broadcast(kind, id);
@@ -31,7 +27,7 @@ export function backupHandlers(context: AdminContext): Handlers<typeof backupRou
   return {
     async startBackup({ max_pause_ms: maxPauseMs, point }, timeoutMs, _principal, isCancelled) {
       if (isRestoring(maps.map)) return fail('unavailable', 'cannot start the backup: a restore is in progress');
-      return checkAvailable(point !== undefined) ?? backups.cut(maxPauseMs, timeoutMs, isCancelled, point === 'idle');
+      return checkAvailable() ?? backups.cut(maxPauseMs, timeoutMs, isCancelled, point === 'idle');
     },
 
     renewBackup: async ({ id }) => checkAvailable() ?? broadcast('renew', id),
@@ -39,7 +35,7 @@ export function backupHandlers(context: AdminContext): Handlers<typeof backupRou
 
     async backupPage({ id, node, shard, cursor, only }, timeoutMs) {
       const at = { id, shard: parseShardName(shard)!, cursor: Buffer.from(cursor, 'base64url'), ...(only && { only }) };
-      return checkAvailable(only !== undefined) ?? backups.page(node, { kind: 'page', ...at }, timeoutMs);
+      return checkAvailable() ?? backups.page(node, { kind: 'page', ...at }, timeoutMs);
     },
 
     async backupLookup({ id, node, shard, upload }, timeoutMs) {
@@ -53,7 +49,7 @@ export function backupHandlers(context: AdminContext): Handlers<typeof backupRou
         if (error instanceof DecodeError) return fail('invalid_body', `the body ${error.message}`);
         throw error;
       }
-      return checkAvailable(true) ?? backups.page(node, at, timeoutMs);
+      return checkAvailable() ?? backups.page(node, at, timeoutMs);
     },
 
     async backupChanges({ shard, after, through, prefix }, timeoutMs, _principal, isCancelled) {
@@ -63,8 +59,7 @@ export function backupHandlers(context: AdminContext): Handlers<typeof backupRou
         return checkAvailable() ?? fail('not_found', `there is no shard ${shard}`);
       const deadline = new Deadline(context.clock, timeoutMs, isCancelled);
       return (
-        checkAvailable(true) ??
-        backups.changes(id, { after, through, prefix: Buffer.from(prefix, 'base64url') }, deadline)
+        checkAvailable() ?? backups.changes(id, { after, through, prefix: Buffer.from(prefix, 'base64url') }, deadline)
       );
     },
 

@@ -3,7 +3,6 @@ import { isDeepStrictEqual } from 'node:util';
 import {
   activeLevel,
   type ClusterSettings,
-  LEVEL_2,
   LEVEL_5,
   SETTINGS_DEFAULT,
   type ShardMap,
@@ -85,7 +84,7 @@ function settingsView(settings: ClusterSettings, map: ShardMap): SettingsView {
     rebuild_after: rebuildAfterMs === null ? null : formatDuration(rebuildAfterMs),
     auto_replace: autoReplace,
     auto_split_bytes: autoSplitBytes,
-    ...(activeLevel(map) >= LEVEL_2 && { verify_every: everyMs === null ? null : formatInterval(everyMs) }),
+    verify_every: everyMs === null ? null : formatInterval(everyMs),
     ...(activeLevel(map) >= LEVEL_5 && { audit_writes: [...(map.auditedPrefixes ?? [])] }),
   };
 }

@@ -1,6 +1,6 @@
 /** Handles the routes that show and finalize a rolling upgrade. See docs/design/upgrades.md. */
 import type { NodeId } from '../../../raft/index.js';
-import { isFinished } from '../../../shardctrl/index.js';
+import { isFinished, targetLevel } from '../../../shardctrl/index.js';
 import type { Handlers, UpgradeView, upgradeRoutes } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { raiseMinLevelMethod } from '../../cluster/map/node-levels.js';
@@ -20,7 +20,7 @@ export function upgradeHandlers(context: AdminContext): Handlers<typeof upgradeR
 
     async finalizeUpgrade(_, timeoutMs, _principal, isCancelled) {
       const deadline = new Deadline(context.clock, timeoutMs, isCancelled);
-      const before = await readStatus(context, deadline);
+      const before = await readSettledStatus(context, deadline);
       if (!before.ok || before.value.state === 'finalized') return before;
       if (before.value.state === 'blocked') return fail('conflict', before.value.detail);
       const raised = before.value.state === 'ready' ? await raiseLevel(context, before.value, deadline) : before;
@@ -41,6 +41,18 @@ async function readStatus(context: AdminContext, deadline: Deadline): Promise<Re
   if (newest === 'missing') return noMap(context);
   maps.offer(newest.map, newest.retired, newest.histories);
   return ok(upgradeView(context, newest.map, report.plan !== null && !isFinished(report.plan)));
+}
+
+/** Reads the status once a lower level than the newest is no longer pending, as it is after a skipped release. */
+async function readSettledStatus(context: AdminContext, deadline: Deadline): Promise<Result<UpgradeView>> {
+  for (;;) {
+    const status = await readStatus(context, deadline);
+    if (!status.ok) return status;
+    const { state, newest_level: newest, detail } = status.value;
+    if (state !== 'finalizing' || targetLevel(context.maps.map) === newest) return status;
+    if (deadline.isExpired(RESPONSE_MARGIN_MS)) return fail('unavailable', `${detail}; finalize again`);
+    await delay(context.clock, POLL_MS);
+  }
 }
 
 /** Raises the minimum level of every node, commits the level, and returns the new status. */

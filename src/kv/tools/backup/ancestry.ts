@@ -1,23 +1,8 @@
 /** Tells whether a backup belongs to a cluster's own past. See "Ancestry" in docs/design/backup.md. */
-import { hasCode } from '../../client/errors.js';
 import type { QuorateClient } from '../../client/index.js';
 import type { Restorable } from './archive/backup-reader.js';
 import { parseName, readPoint } from './points/point-file.js';
 import type { RestorePoints } from './points/restore-points.js';
-
-async function readAncestry({ admin }: QuorateClient) {
-  try {
-    return await admin.request('GET /v1/ancestry', {});
-  } catch (error) {
-    if (!hasCode(error, 'not_found') && !hasCode(error, 'upgrade_required')) throw error;
-  }
-  // A node of release 0.5.0 lacks that route, and shows the latest restore only to a token that may monitor.
-  const { restore } = await admin.request('GET /v1/admin/restore', {}).catch((error: unknown) => {
-    if (!hasCode(error, 'permission_denied')) throw error;
-    return { restore: null };
-  });
-  return { backup: restore?.phase === 'done' ? restore.backup : null, ancestors: [] as readonly string[] };
-}
 
 /**
  * True if the cluster is known to descend, through one or more restores, from the cluster of the backup.
@@ -28,7 +13,7 @@ export async function isOfAncestor(
   { manifest }: Restorable,
   points: RestorePoints | null,
 ): Promise<boolean> {
-  const { backup: restored, ancestors } = await readAncestry(client);
+  const { backup: restored, ancestors } = await client.admin.request('GET /v1/ancestry', {});
   if (ancestors.includes(manifest.cluster_id) || restored === manifest.id) return true;
   // Below feature level 4, a restore records only the id of its backup. That may be another point of this target.
   const entry = points?.catalog.entries.find(({ name }) => parseName(name)!.id === restored);

@@ -1,6 +1,5 @@
 /** The client's side of a restore into an empty cluster. */
 
-import { LEVEL_4 } from '../../../shardctrl/model/feature-level.js';
 import { MAX_ANCESTORS } from '../../api/admin/restore.js';
 import { joinRecords } from '../../api/format/backup-page.js';
 import { keyOfPageRecord, rowOfPageRecord } from '../../api/format/page-codec.js';
@@ -49,23 +48,22 @@ export const restorableKeys = ({ manifest, leased }: Restorable): number =>
   manifest.shards.reduce((sum, { keys }) => sum + keys, 0) - leased.records;
 
 /**
- * Checks a verified backup against the cluster's limits, and returns them. The cluster would load any record, but a
+ * Checks a verified backup against the cluster's limits. The cluster would load any record, but a
  * value above its limit could not be updated afterwards.
  * @throws Error that names the keys and the setting
  */
-export async function checkLimits(backup: Restorable, client: QuorateClient): Promise<DestinationLimits> {
+export async function checkLimits(backup: Restorable, client: QuorateClient): Promise<void> {
   const limits = await DestinationLimits.read(client);
-  if (!limits.mayReject(backup.largestValueBytes)) return limits;
+  if (!limits.mayReject(backup.largestValueBytes)) return;
   const nowMs = Math.max(await readClusterTime(client), Date.parse(backup.manifest.created));
   for await (const records of backup.records(undefined, USERS_KEYS)) {
     for (const record of records) {
-      const { value, contentType, expiresMs, lease } = decodeRecord(rowOfPageRecord(record));
+      const { value, expiresMs, lease } = decodeRecord(rowOfPageRecord(record));
       if (lease === undefined && (expiresMs === 0 || expiresMs > nowMs))
-        limits.observe({ key: keyOfPageRecord(record), value, contentType });
+        limits.observe({ key: keyOfPageRecord(record), value });
     }
   }
   limits.throwIfExceeded();
-  return limits;
 }
 
 /**
@@ -73,10 +71,10 @@ export async function checkLimits(backup: Restorable, client: QuorateClient): Pr
  * and locks, because any of them may have ended after the backup.
  */
 export async function restoreCluster(backup: Restorable, options: RestoreOptions): Promise<Restored> {
-  const { level } = await checkLimits(backup, options.client);
+  await checkLimits(backup, options.client);
   // Roles and tokens that the cluster rejects must fail the restore before it closes the cluster.
   await importAccess(backup, options, true);
-  let restore = await settle(await begin(backup, level, options), options);
+  let restore = await settle(await begin(backup, options), options);
   if (restore.phase === 'loading' && restore.keys !== restorableKeys(backup))
     throw new BackupError("an older version began this restore, with leases; run 'quorate restore --abort' first");
   if (restore.phase === 'loading') await upload(backup, restore.id, options);
@@ -111,7 +109,7 @@ export async function abortRestore(options: RestoreOptions): Promise<RestoreView
 const latest = async ({ client }: RestoreOptions): Promise<RestoreView | null> =>
   (await client.admin.request('GET /v1/admin/restore', {})).restore;
 
-async function begin(backup: Restorable, level: number, options: RestoreOptions): Promise<RestoreView> {
+async function begin(backup: Restorable, options: RestoreOptions): Promise<RestoreView> {
   const { id, cluster_id: clusterId, ancestors = [], created, shards } = backup.manifest;
   const previous = await latest(options);
   if (previous?.phase === 'opening' && previous.backup === id) return previous;
@@ -122,7 +120,7 @@ async function begin(backup: Restorable, level: number, options: RestoreOptions)
     keys: restorableKeys(backup),
     revision: Math.max(...shards.map(({ revision }) => revision)),
     clock_ms: Date.parse(created),
-    ...(level >= LEVEL_4 && { ancestors: [...new Set([clusterId, ...ancestors])].slice(0, MAX_ANCESTORS) }),
+    ancestors: [...new Set([clusterId, ...ancestors])].slice(0, MAX_ANCESTORS),
   });
 }
 

@@ -188,7 +188,7 @@ class PrefixRestore {
     }
     this.#report(live ? 'changed' : 'missing', key);
     if (live && (this.#options.keepExisting || (await this.#rewindsLog(key, value)))) return this.#report('kept', key);
-    if (this.#options.dryRun) this.#limits.observe({ key, value, contentType });
+    if (this.#options.dryRun) this.#limits.observe({ key, value });
     // Without the copies, each queued write would keep its whole file in memory.
     const copies = { key: Buffer.from(key), value: Buffer.from(value) };
     await this.#write({ ...copies, contentType, expiresInMs: null, expiresAtMs, ifRevision: live?.revision ?? null });

@@ -146,14 +146,12 @@ describe('nodes replace', () => {
 describe('nodes scale-down', () => {
   const healthy = { ...view(5, 'healthy'), shards: [] };
   test.each([
-    ['an upgrade that is not finalized', 'n3', 1, healthy, 'quorate upgrade finalize'],
-    ['too few nodes', 'n2,n3', 2, healthy, 's1 has 2 replicas'],
-    ['a remaining node that is down', 'n2', 2, { ...view(5, 'down'), shards: [] }, 's1 has 2 replicas'],
-  ])('drains nothing with %s', async (_, ids, level, cluster, reason) => {
+    ['too few nodes', 'n2,n3', healthy, 's1 has 2 replicas'],
+    ['a remaining node that is down', 'n2', { ...view(5, 'down'), shards: [] }, 's1 has 2 replicas'],
+  ])('drains nothing with %s', async (_, ids, cluster, reason) => {
     const bodies: Record<string, object> = {
       'GET /v1/cluster': cluster,
       'GET /v1/cluster/map': { epoch: 5, shards: [{ id: 's1', members: ['n1', 'n2'] }] },
-      'GET /v1/admin/upgrade': { level, newest_level: 2 },
     };
     const respond = (request: RecordedRequest) => json(200, bodies[summarize([request])[0]!]);
     const { exit, err, requests } = await runAgainst(respond, ['nodes', 'scale-down', ids]);
@@ -170,7 +168,6 @@ describe('nodes scale-down', () => {
     const bodies: Record<string, () => object> = {
       'GET /v1/cluster': clusterView,
       'GET /v1/cluster/map': () => ({ epoch: 5, shards: [{ id: 's1', members: ['n1', 'n2'] }] }),
-      'GET /v1/admin/upgrade': () => ({ level: 2, newest_level: 2 }),
     };
     return json(200, bodies[summarize([request])[0]!]!());
   };

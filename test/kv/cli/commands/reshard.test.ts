@@ -143,19 +143,6 @@ describe('reshard', () => {
     expect(out).toContain('resulting slots: 40 to 41 in each of 400 shards');
   });
 
-  test('--replicas alone starts no plan that would move slots, as it would before an upgrade is finalized', async () => {
-    const bodies: Record<string, object> = {
-      '/v1/admin/upgrade': { level: 3, newest_level: 4 },
-      '/v1/cluster/map': { shards: [{}, {}] },
-    };
-    const { exit, err, requests } = await runAgainst(
-      ({ target }) => json(200, bodies[target] ?? DRAFT),
-      ['reshard', '--replicas', '2'],
-    );
-    expect([exit, err]).toEqual([1, expect.stringContaining('would also move slots')]);
-    expect(requests.filter(({ method }) => method === 'POST').every(isDryRun)).toBe(true);
-  });
-
   test('status tells serving from reclaimed space', async () => {
     const { rows } = await runAgainst(() => json(200, withCleanup('running', 'deleting')), ['reshard', 'status']);
     expect(rows.slice(-5, -3)).toEqual([['serving from the new owners'], ['reclaiming space on 1 replica']]);

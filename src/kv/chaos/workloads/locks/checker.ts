@@ -36,8 +36,6 @@ export interface Inspection extends Holder {
 /** A write to the lock's own key. The result is true if it was applied. */
 export interface StrayWrite extends Holder {
   readonly kind: 'stray write';
-  /** The cluster had a feature level that protects held locks. */
-  readonly isProtected: boolean;
 }
 
 /**
@@ -140,7 +138,7 @@ export function locksChecker(env: CheckEnvironment): Checker {
       const { input, result } = call;
       checkErrorCode(env, call, input?.kind === 'stray write' ? ['lock_held', 'precondition_failed'] : []);
       if (input !== undefined && 'lock' in input) return observeLongTurn(call, input);
-      if (input?.kind === 'stray write' && input.isProtected && result)
+      if (input?.kind === 'stray write' && result)
         env.fail(
           `a write to the key of ${input.key} broke the lock with token ${input.token}`,
           evidenceOf([grantOf(input.key, input.token), call]),

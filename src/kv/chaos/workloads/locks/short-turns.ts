@@ -1,7 +1,6 @@
 /** Contends for locks through the client, with short leases that expire or are revoked, and writes the locks' keys. */
 
 import type { SeededRandom } from '../../../../seeded-random.js';
-import { LEVEL_4 } from '../../../../shardctrl/index.js';
 import { type Lock, LockTimeout, type QuorateClient } from '../../../client/index.js';
 import { call, ENDED_WITHIN_MS, type Environment, logEvent, type Origin, traced } from '../calls.js';
 import type { WorkloadRun } from '../workload.js';
@@ -19,7 +18,7 @@ const TTL_MS = 2_000;
 interface Grant {
   readonly lock: Lock;
   readonly lease: string;
-  /** Set before the holder releases or breaks the lock. */
+  /** Set before the holder releases the lock or revokes its lease. */
   isGivenUp: boolean;
 }
 
@@ -29,7 +28,6 @@ export function shortTurns(env: Environment): WorkloadRun {
   const names = ['a', 'b'].map((name) => env.prefix + name);
   const grantsByName = new Map(names.map((name) => [name, [] as Grant[]]));
   const clients = new Set<QuorateClient>();
-  let isProtected = false;
 
   /** Only the end of its lease takes a lock from a holder. The `leases` workload checks when that may happen. */
   async function inspectLease(client: QuorateClient, { lock, lease, isGivenUp }: Grant, next?: Grant): Promise<void> {
@@ -88,12 +86,9 @@ export function shortTurns(env: Environment): WorkloadRun {
     ];
   }
 
-  /** Writes the key of a held lock. That must be rejected, but below feature level 4 it breaks the lock. */
-  async function strayWrite(client: QuorateClient, random: SeededRandom, grant: Grant): Promise<void> {
-    const { lock } = grant;
-    isProtected ||= (await client.admin.request('GET /v1/limits', {})).level >= LEVEL_4;
-    grant.isGivenUp ||= !isProtected;
-    const input: StrayWrite = { kind: 'stray write', ...holderOf(lock), isProtected };
+  /** Writes the key of a held lock, which must be rejected. */
+  async function strayWrite(random: SeededRandom, { lock }: Grant): Promise<void> {
+    const input: StrayWrite = { kind: 'stray write', ...holderOf(lock) };
     // Any client may send it, because the holder's own rejects a touch without asking the cluster.
     const write = random.pick(strayWrites(random.pick([...clients]), lock));
     await call(env, `write the key of ${lock.key} at token ${lock.token}`, write, input);
@@ -106,7 +101,7 @@ export function shortTurns(env: Environment): WorkloadRun {
 
   /** @param successor resolves when the client's next request has ended, if it has one */
   async function use(client: QuorateClient, random: SeededRandom, grant: Grant, successor?: Promise<unknown>) {
-    if (random.chance(0.3)) await strayWrite(client, random, grant);
+    if (random.chance(0.3)) await strayWrite(random, grant);
     if (random.chance(0.3)) {
       // This takes the lock away without its holder noticing, as during a long pause.
       grant.isGivenUp = true;

@@ -1,7 +1,6 @@
 /** `quorate nodes scale-down`: drains several nodes in a way that is safe to repeat. The Helm chart's hooks run it. */
 import type { Argv } from 'yargs';
 import { checkDrain } from '../../../../shardctrl/model/drain-check.js';
-import { LEVEL_2 } from '../../../../shardctrl/model/feature-level.js';
 import type { ClusterView, QuorateClient } from '../../../client/index.js';
 import { type GlobalOptions, timeoutMsOf, YES_OPTION } from '../../args/options.js';
 import { CliError } from '../../common/errors.js';
@@ -24,9 +23,7 @@ async function findObstacle(client: QuorateClient, ids: readonly string[], timeo
   });
   if (!isAnyMember(view)) return null;
   if (lacksLeader(view)) return view.health;
-  const [map, { level }] = await Promise.all([client.admin.map(), client.admin.upgradeStatus()]);
-  if (level < LEVEL_2)
-    return "their IDs could never be used again; upgrade all nodes and run 'quorate upgrade finalize' first";
+  const map = await client.admin.map();
   const running = view.nodes.flatMap(({ id, state }) => (state === 'down' || state === 'replacing' ? [] : id));
   const nodes = view.nodes.flatMap(({ id, state, draining }) => (draining || state === 'draining' ? [] : id));
   const groups = map.shards.map(({ id, members }) => ({ name: id, members, size: members.length }));

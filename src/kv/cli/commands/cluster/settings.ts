@@ -89,13 +89,11 @@ function render(
     splitBytes
       ? [AUTO_SPLIT, byteText(splitBytes), 'a larger shard is split in two']
       : [AUTO_SPLIT, OFF, 'shards are not split automatically'],
-    every === undefined
-      ? [VERIFY_EVERY, '-', 'scheduled verification starts once the upgrade is finalized']
-      : [
-          VERIFY_EVERY,
-          every ?? OFF,
-          every ? `each shard is verified every ${every}` : 'shards are verified only on request',
-        ],
+    [
+      VERIFY_EVERY,
+      every ?? OFF,
+      every ? `each shard is verified every ${every}` : 'shards are verified only on request',
+    ],
     auditRow(audited),
   ]);
 }

@@ -85,8 +85,8 @@ function balanceLines(colors: Colors, { balance }: ClusterView): string[] {
 }
 
 /** Reports the last verification. A finding names the shards with differences. */
-function verificationLines(colors: Colors, { verification, upgrade }: ClusterView): string[] {
-  if (verification === undefined) return upgrade ? ['scheduled verification starts once the upgrade is finalized'] : [];
+function verificationLines(colors: Colors, { verification }: ClusterView): string[] {
+  if (verification === undefined) return [];
   const { every, result, age_s: ageS, shards, problems, last_rebuild: rebuild } = verification;
   const counts = Object.entries(shards).flatMap(([name, count]) =>
     count === 0 ? [] : `${plural(count, 'shard')} ${name === 'differences' ? 'with differences' : name}`,

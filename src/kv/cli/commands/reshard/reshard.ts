@@ -1,11 +1,10 @@
 /** `quorate reshard`: changes the number of shards or replicas. */
 
 import type { Argv } from 'yargs';
-import { LEVEL_4 } from '../../../../shardctrl/model/feature-level.js';
 import { MAX_CLUSTER_REPLICAS, MAX_CLUSTER_SHARDS, SHARE_BY } from '../../../api/limits/cluster-limits.js';
 import { type GlobalOptions, localOptions, parsePlanLimits, valueOption } from '../../args/options.js';
 import { parseInteger, parseNameLists, parseWeights } from '../../args/values.js';
-import { CliError, UsageError } from '../../common/errors.js';
+import { UsageError } from '../../common/errors.js';
 import { warn } from '../../common/output.js';
 import { withClient } from '../with-client.js';
 import { PLAN_COMMANDS } from './plan-commands.js';
@@ -30,9 +29,6 @@ function parseDistribution({ by, weight, excludeShard, excludeNode }: Distributi
 }
 
 const RATE_IGNORED = '--max-rate does not apply to splits; use --method copy to limit every move';
-
-const WOULD_MOVE_SLOTS =
-  "this would also move slots: run 'quorate upgrade finalize' first, or add --shards to accept that";
 
 const OPTIONS = localOptions({
   shards: valueOption('Target number of shards'),
@@ -61,8 +57,7 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
       return parent;
     },
     async (args) => {
-      const keepsSlots = args.shards === undefined && args.by === undefined && args.weight === undefined;
-      if (keepsSlots && args.replicas === undefined) {
+      if ([args.shards, args.replicas, args.by, args.weight].every((value) => value === undefined)) {
         if (args.fast)
           throw new UsageError(
             "--shards or --replicas is required; to speed up a plan that has started, run 'quorate reshard speed --fast'",
@@ -75,16 +70,13 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
           '--shards, --replicas or a subcommand is required: status, receipts, cleanup, pause, resume, speed, cancel or undo',
         );
       }
-      const requested =
+      const shards =
         args.shards === undefined ? undefined : parseInteger('--shards', args.shards, 1, MAX_CLUSTER_SHARDS);
       const replicas =
         args.replicas === undefined ? undefined : parseInteger('--replicas', args.replicas, 2, MAX_CLUSTER_REPLICAS);
       const limits = parsePlanLimits(args);
       const distribution = parseDistribution(args);
       await withClient(args, async (client) => {
-        // Until an upgrade from 0.5.0 is finalized, a request must name the number of shards, and evens them out.
-        const needsCount = requested === undefined && (await client.admin.upgradeStatus()).level < LEVEL_4;
-        const shards = needsCount ? (await client.admin.map()).shards.length : requested;
         await runPlan(client, {
           ...args,
           async submit({ dryRun, ifLayout }) {
@@ -97,7 +89,6 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
               ...limits,
               ...distribution,
             });
-            if (dryRun && needsCount && keepsSlots && plan.moves.length > 0) throw new CliError(WOULD_MOVE_SLOTS);
             if (dryRun && args.maxRate !== undefined && plan.moves.some(({ method }) => method === 'split'))
               warn(RATE_IGNORED);
             return plan;

@@ -2,7 +2,6 @@
 import {
   activeNodes,
   isFinished,
-  LEVEL_4,
   LEVEL_5,
   type PlanState,
   parseShardName,
@@ -34,8 +33,6 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
     { id, ...request }: UndoRequest & { id: string },
     timeoutMs: number,
   ): Promise<Result<PlanView>> {
-    const error = maps.requireLevel(LEVEL_4, 'an undo');
-    if (error !== null) return { ok: false, error };
     return handlePlanRequest(context, request, timeoutMs, async ({ limits, deadline, start }) => {
       const prepared = await prepareUndo(context, id, request, deadline);
       if (!prepared.ok) return prepared;

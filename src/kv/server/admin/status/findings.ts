@@ -81,7 +81,9 @@ export function assessCluster(seen: Observation, context: AdminContext): Cluster
   const findings = checks.flatMap((check) => [...check(seen, context)]);
   const servesKeys = findings.every(({ severity }) => severity !== 'critical');
   if (!seen.hasLeader(CONTROLLER_GROUP)) findings.push(...controllerOutage(seen, context, servesKeys));
-  const isOpen = !findings.some(({ code }) => ['tokens_expired', 'restore_in_progress', 'keys_locked'].includes(code));
+  const isOpen = !findings.some(({ code }) =>
+    ['tokens_expired', 'restore_in_progress', 'level_too_low', 'keys_locked'].includes(code),
+  );
   findings.push(...redundancyFindings(seen, context, isOpen));
   findings.push(...seen.automation);
   findings.sort((a, b) => FINDING_CODES.indexOf(a.code) - FINDING_CODES.indexOf(b.code));
@@ -129,7 +131,7 @@ function about(code: FindingCode, subjects: readonly (GroupId | NodeId)[], predi
 
 const inSeconds = (ms: number): string => formatDuration(Math.round(ms / 1_000) * 1_000);
 
-function* dataFindings({ map, diverged, verification }: Observation, { diskSpace }: AdminContext) {
+function* dataFindings({ map, diverged, verification }: Observation, { diskSpace, maps }: AdminContext) {
   for (const { group, node, cause } of diverged) {
     const text = `${group} on ${node} has diverged and may hold the only copy of acknowledged writes (${cause})`;
     yield findingOf('replica_diverged', `${text}: see docs/runbooks/diverged-replica.md`);
@@ -139,6 +141,7 @@ function* dataFindings({ map, diverged, verification }: Observation, { diskSpace
     const hint = phase === 'loading' ? "; if it was interrupted, run it again or 'quorate restore --abort'" : '';
     yield findingOf('restore_in_progress', `a restore is in progress (${phase}): keys are not served${hint}`);
   }
+  if (maps.levelError !== null) yield findingOf('level_too_low', maps.levelError.detail);
   if (isRecovering(map))
     yield findingOf('recovery_unfinished', "'quorate recover' has not finished: run it again if it was interrupted");
   const full = map.shards.flatMap(({ id }) => (diskSpace.acceptsWrites(id) ? [] : id));

@@ -16,6 +16,7 @@ export function readiness(context: AdminContext): ReadinessView {
   const detail = maps.map === null ? 'no shard map yet' : `epoch ${maps.epoch}`;
   const checks = [
     { name: 'map', ok: maps.map !== null, detail },
+    ...(maps.levelError === null ? [] : [{ name: 'level', ok: false, detail: maps.levelError.detail }]),
     ...serviceCheck(context),
     ...tokenCheck(context),
     ...diskCheck(context),

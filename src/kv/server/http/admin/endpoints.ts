@@ -122,7 +122,7 @@ function successResponse(route: Route, value: object, epoch: number): HttpRespon
 const serialize = memoize((value: object) => Buffer.from(JSON.stringify(value)));
 
 /** The readiness checks of the node itself, not its replicas. If they pass, the node can forward requests. */
-const NODE_CHECKS = ['cluster', 'map', 'service', 'tokens', 'disk'];
+const NODE_CHECKS = ['cluster', 'map', 'level', 'service', 'tokens', 'disk'];
 
 function readinessResponse(admin: AdminService, query: Query, caller: Caller, epoch: number): HttpResponse {
   const verbose = flagParameter(query, 'verbose');

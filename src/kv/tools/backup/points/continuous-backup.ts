@@ -4,7 +4,7 @@
  * See "Restore points" in docs/design/backup.md.
  */
 
-import { LEVEL_3, NEWEST_LEVEL } from '../../../../shardctrl/model/feature-level.js';
+import { NEWEST_LEVEL } from '../../../../shardctrl/model/feature-level.js';
 import { overdueAfterMs } from '../../../api/admin/backup.js';
 import type { BackupCut } from '../../../api/index.js';
 import { childController, ignore, sleep } from '../../../client/abort.js';
@@ -291,7 +291,6 @@ export class ContinuousBackup {
     try {
       if (cut.level > NEWEST_LEVEL)
         throw new Mismatch(`the cluster has feature level ${cut.level}; use a newer version of quorate`);
-      this.#status.level = cut.level;
       if (loaded !== null) await this.#admit(loaded, pinned);
       this.#checkContinuity(cut);
       const [access, receipt] = await Promise.all([this.#readAccess(), this.#storeReceipt(cut), this.#readSettings()]);
@@ -329,7 +328,6 @@ export class ContinuousBackup {
   async #storeReceipt(cut: BackupCut): Promise<Owner['receipt']> {
     const { client, signal } = this.#options;
     const previous = (this.#head ?? this.#owner!).receipt;
-    if (cut.level < LEVEL_3) return previous;
     const receipt = { id: (previous ?? this.#owner!).id, order: this.#orderOf(cut) };
     const options = { signal, timeoutMs: CONTROLLER_TIMEOUT_MS };
     return client.admin.request('PUT /v1/admin/backup-receipt', receipt, options).catch(() => previous);

@@ -1,5 +1,4 @@
 /** Decides which cluster may write restore points to a target. See "Ownership" in docs/design/backup.md. */
-import { LEVEL_3 } from '../../../../shardctrl/model/feature-level.js';
 import type { Infer } from '../../../api/admin/schemas.js';
 import { QuorateError } from '../../../client/errors.js';
 import { decodeContents, decodeEnvelope, encodeContents, isDamage, KeyError, parse } from '../archive/manifest.js';
@@ -109,7 +108,6 @@ export async function whyNotOwner(ownership: Ownership, { client, cut, signal }:
   if (newest !== null && shardGoneBack(cut, newest.point.positions)) return asCopy;
   const { receipt } = newest?.point ?? owner;
   if (receipt === undefined) return null;
-  if (cut.level < LEVEL_3) return asCopy;
   return client.admin.request('PUT /v1/admin/backup-receipt', { ...receipt, check: true }, { signal }).then(
     () => null,
     (error: unknown) => (error instanceof QuorateError && error.code === 'conflict' ? asCopy : Promise.reject(error)),

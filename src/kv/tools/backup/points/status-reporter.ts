@@ -1,5 +1,4 @@
 /** Tells the cluster which restore point is the newest that can be restored, for its status and metrics. */
-import { LEVEL_3 } from '../../../../shardctrl/model/feature-level.js';
 import type { QuorateClient } from '../../../client/index.js';
 import type { StoredPoint } from './point-file.js';
 
@@ -7,8 +6,6 @@ import type { StoredPoint } from './point-file.js';
 export const CONTROLLER_TIMEOUT_MS = 2_000;
 
 export class StatusReporter {
-  /** The cluster's feature level. Below level 3, a point cannot be withdrawn, and becomes overdue instead. */
-  level = 0;
   readonly #client: QuorateClient;
   readonly #signal: AbortSignal;
   readonly #onError: (error: unknown) => void;
@@ -40,8 +37,7 @@ export class StatusReporter {
   async #send(): Promise<void> {
     const options = { signal: this.#signal, timeoutMs: CONTROLLER_TIMEOUT_MS };
     const corruption = this.#corruption;
-    if (corruption !== null && this.level >= LEVEL_3)
-      await this.#client.admin.request('PUT /v1/admin/backup-corruption', corruption, options);
+    if (corruption !== null) await this.#client.admin.request('PUT /v1/admin/backup-corruption', corruption, options);
     if (this.#corruption === corruption) this.#corruption = null;
     if (this.#point === null) return;
     const { created, keys, bytes, interval_ms } = this.#point;

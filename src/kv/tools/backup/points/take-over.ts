@@ -1,5 +1,4 @@
 /** Makes a cluster the owner of a target whose owner has stopped writing. */
-import { LEVEL_3 } from '../../../../shardctrl/model/feature-level.js';
 import { sleep } from '../../../client/abort.js';
 import { BackupError } from '../archive/target.js';
 import { PinnedCut } from '../create-backup.js';
@@ -41,12 +40,11 @@ export async function takeOver(options: TakeOverOptions) {
     await checkStopped(options, last, Date.parse(cut.created));
   }
   const id = cut.id.slice(0, 16);
-  const receipt =
-    cut.level >= LEVEL_3 && (await client.admin.request('PUT /v1/admin/backup-receipt', { id, order: 0 }));
+  const receipt = await client.admin.request('PUT /v1/admin/backup-receipt', { id, order: 0 });
   if ((await readOwnerFile(storage))?.id !== ownerFile?.id)
     throw new BackupError(`the owner of ${storage.location} has just changed; see 'quorate backup list'`);
   const generation = (owner?.generation ?? 0) + 1;
-  const file = encodeOwner({ id, cluster_id: cut.cluster_id, generation, ...(receipt && { receipt }) });
+  const file = encodeOwner({ id, cluster_id: cut.cluster_id, generation, receipt });
   // An operator often runs this command as another user than the service that must read the file.
   await storage.put(OWNER_FILE, file, { isPublic: true });
   if (cut.restored_from === null && cut.cluster_id !== owner?.cluster_id)
