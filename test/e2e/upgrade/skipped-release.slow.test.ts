@@ -1,7 +1,8 @@
-/** An operator tries to upgrade node by node from the release before the previous one. */
+/** An operator upgrades a cluster whose feature level is that of the release before the previous one. */
 import { expect, it } from 'vitest';
 import { rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
 import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
+import { keyOfShard } from '../support/keys.js';
 import { type LocalNode, until } from '../support/local-cluster.js';
 import { clusterForTest, outputOf } from '../support/test-cluster.js';
 import { buildRelease, hasHistory, NEEDS_HISTORY, RELEASES } from './previous-release.js';
@@ -40,5 +41,37 @@ it('tells the nodes of 0.5.0 what to do, and upgrades once all have stopped', { 
   expect(await outputOf(cluster, ['upgrade', 'status'])).toContain(`active level ${NEWEST_LEVEL - 1}`);
   expect(await outputOf(cluster, ['upgrade', 'finalize'])).toContain(`active level ${NEWEST_LEVEL}`);
   expect((await client.incr('count')).value).toBe(3n);
+  await outputOf(cluster, ['verify', '--watch']);
+});
+
+it('upgrades nodes of 0.6.0 in turn whose own upgrade was never finalized', { timeout: TIMEOUT_MS }, async ({
+  skip,
+}) => {
+  skip(!hasHistory(RELEASES['0.5.0']), NEEDS_HISTORY);
+  let build = await buildRelease(RELEASES['0.5.0']);
+  const cluster = await clusterForTest({ shards: 3, launch: () => build });
+  await Promise.all(cluster.nodes.map((node) => cluster.kill(node, 'SIGTERM')));
+  build = await buildRelease(RELEASES['0.6.0']);
+  for (const node of cluster.nodes) cluster.startNode(node);
+  await cluster.whenHealthy();
+  const client = cluster.connect({ timeoutMs: WAIT_MS });
+  expect((await client.admin.upgradeStatus()).level).toBe(RELEASES['0.5.0'].level);
+
+  const keys = await Promise.all(['s1', 's2'].map((shard) => keyOfShard(cluster, shard, 'count')));
+  let [commits, isDone] = [0, false];
+  async function write(): Promise<void> {
+    for (; !isDone; commits++) await client.txn().incr(keys[0]!).incr(keys[1]!).commit();
+  }
+  async function upgrade(): Promise<void> {
+    build = {};
+    for (const node of cluster.nodes) {
+      await cluster.kill(node, 'SIGTERM');
+      cluster.startNode(node);
+      await cluster.whenReady(node);
+      expect((await client.admin.upgradeStatus()).level).toBe(RELEASES['0.6.0'].level);
+    }
+  }
+  await Promise.all([write(), upgrade().finally(() => (isDone = true))]);
+  for (const key of keys) expect(String((await client.get(key))?.value)).toBe(String(commits));
   await outputOf(cluster, ['verify', '--watch']);
 });
