@@ -82,7 +82,12 @@ it('rejects data requests and new plans until a paused plan is cancelled, and sa
   await cluster.scheduler.runFor(10_000);
 
   const reason = expect.stringContaining(`from ${SKIPPED} to ${PREVIOUS}: waiting for the end of plan ${id}`);
-  const client = cluster.http.client({ endpoints: ['http://n1:80'], timeoutMs: 500, direct: false, random: cluster.random });
+  const client = cluster.http.client({
+    endpoints: ['http://n1:80'],
+    timeoutMs: 500,
+    direct: false,
+    random: cluster.random,
+  });
   for (const request of [
     () => client.put('k', 'lost'),
     () => client.get('k'),
