@@ -4,9 +4,8 @@ import { readFileSync } from 'node:fs';
 import { cp, mkdir, readdir, symlink, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
+import { MUTANTS } from '../../sim/mutants/all.js';
 import { mutate, ROOT } from '../../sim/mutants/mutant.js';
-import { SHARED_COMMIT_MUTANTS } from '../../sim/mutants/shared-commits.js';
-import { MUTANTS } from '../../sim/mutants/table.js';
 import type { BrokenBuild, Edit } from './builds.js';
 
 const BUNDLER = 'deploy/build/bundle.ts';
@@ -17,7 +16,7 @@ const REBUILT = ['dist/kv/lib', 'dist/kv/cli'].map((path) => join(ROOT, path));
 
 function editOf(edit: Edit | string): Edit {
   if (typeof edit !== 'string') return edit;
-  const mutant = [...MUTANTS, ...SHARED_COMMIT_MUTANTS].find(({ name }) => name === edit);
+  const mutant = MUTANTS.find(({ name }) => name === edit);
   if (mutant === undefined) throw new Error(`there is no mutant ${edit}`);
   return mutant;
 }

@@ -1,6 +1,8 @@
 /** Transactions whose coordinator, participant or messages are lost at a chosen step. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { propose } from '../../../src/kv/cluster/rpc/waiting.js';
 import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.js';
+import { encodeCommand } from '../../../src/kv/storage/store/index.js';
 import { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { differences, verify } from '../verify/verify-helpers.js';
 import {
@@ -70,6 +72,15 @@ it.each(STEPS.flatMap((step) => [HOME, OTHER].map((shard) => [shard, step] as co
   },
 );
 
+it('aborts an attempt that has neither a coordinator nor any locks', { tags: 'slow' }, async () => {
+  // Ordered locking can begin without keys. If the coordinator then dies, no participant asks for the outcome.
+  const part = { compare: [], success: [], failure: [], idempotency: null, startedMs: 0 };
+  const begin = encodeCommand({ kind: 'txn_begin', home: HOME, part }, 0);
+  const outcome = await cluster.settle(propose(cluster.replica(cluster.leaderOf(HOME)!, HOME), begin));
+  expect(outcome).toMatchObject({ result: { kind: 'begun', vote: null } });
+  await expectNoLeftovers(cluster);
+});
+
 it('applies concurrent duplicates once', { tags: 'slow' }, async () => {
   const replies = await cluster.settle(
     Promise.all(['n1', 'n2', 'n3'].map((id) => send(cluster, transfer(a, b), { node: id, idempotencyKey: 't' }))),
@@ -84,9 +95,9 @@ it.each(['shared', 'solo'])(
     if (kind === 'solo') useSoloCommits();
     const leader = cluster.leaderOf(HOME)!;
     const replica = cluster.replica(leader, HOME);
-    const propose = replica.propose.bind(replica);
+    const original = replica.propose.bind(replica);
     vi.spyOn(replica, 'propose').mockImplementation((data, waiter) =>
-      propose(data, {
+      original(data, {
         ...waiter,
         applied: (result, index) =>
           ['resolved', 'decided'].includes((result as { kind: string }).kind)

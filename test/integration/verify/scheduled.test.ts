@@ -199,6 +199,17 @@ describe('the schedule', { tags: 'slow' }, () => {
     expect(verificationStatusOf(cluster.nodes[0]!.host, later)!.overdue).toBe(true);
   });
 
+  it('reports a shard as incomplete until its stopped replica has been compared', async () => {
+    const cluster = await populatedCluster({ shards: 1 });
+    await schedule(cluster, '10s');
+    const stopped = followerOf(cluster, 1);
+    cluster.kill(stopped);
+    await cluster.until(() => (record(cluster)?.result ?? 'pending') !== 'pending', 'a result');
+    expect(record(cluster)).toMatchObject({ result: 'incomplete', detail: `${stopped} could not be scanned` });
+    await cluster.start(stopped);
+    await untilResult(cluster, 'clean');
+  });
+
   it('follows splits and retirements', async () => {
     const cluster = await populatedCluster({ shards: 1 });
     const reshard = async (shards: number) => {

@@ -12,6 +12,7 @@ import {
   subtractSlots,
   unionSlots,
 } from '../../../src/shardctrl/index.js';
+import { isResumable } from '../../../src/shardctrl/model/plan.js';
 import { slotCounts } from '../support/memory-controller.js';
 import { type Fault, PlanWorld } from '../support/plan-world.js';
 
@@ -64,6 +65,22 @@ describe('PlanDriver', () => {
     }
     expect(world.plan.moves[0]).toMatchObject({ keys: 700, bytes: 7_000, moved: [[0, 99]] });
     expect(world.plan.moves[0]!.digest).toBe(world.shards.shard(2).totals([[0, 99]]).digest);
+  });
+
+  it('makes a batch resumable during its bulk copy, but not once it may be frozen', async () => {
+    const world = await PlanWorld.make(2);
+    world.fill([[0, 0]], 7);
+    world.partialScans = 1;
+    const callsWhileResumable: string[] = [];
+    world.fault = ({ what }) => {
+      if (world.controller.machine.batches().some(isResumable)) callsWhileResumable.push(what);
+      return {};
+    };
+    world.elect();
+    world.apply({ kind: 'move', slots: [[0, 0]], to: 2 });
+    expect((await world.untilFinished()).status).toBe('done');
+    expect(callsWhileResumable).toContain('copy');
+    expect(callsWhileResumable).not.toContain('cut_over');
   });
 
   it('limits batch size and puts an oversized slot in its own batch', async () => {

@@ -94,6 +94,8 @@ export class PlanWorld {
   exporter = 'n1/1';
   /** Number of upcoming copies that lose their records. */
   brokenCopies = 0;
+  /** Number of upcoming bulk copies that report a cursor, as if records remained. */
+  partialScans = 0;
   removed = true;
   /** Nodes that do not respond to `leftoverReplicas`. */
   readonly silent = new Set<string>();
@@ -402,12 +404,14 @@ export class PlanWorld {
         return { kind: 'answered', response: this.#command(to, install.command) };
       }
       const left = this.shards.dirtyAfter(from, slots, upTo);
+      const cursor = since === null && this.partialScans > 0 ? 'EA==' : null;
+      if (cursor !== null) this.partialScans--;
       return {
         kind: 'copied',
         records: keys,
         bytes: keys * 10,
         changeCursor: { issuer: this.exporter, sequence: upTo },
-        ...(since === null && { scan: { cursor: null, keys, bytes: keys * 10, totalBytes: keys * 10 } }),
+        ...(since === null && { scan: { cursor, keys, bytes: keys * 10, totalBytes: keys * 10 } }),
         left,
         leftBytes: left,
       };

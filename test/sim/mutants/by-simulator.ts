@@ -17,13 +17,13 @@ export interface Failure {
   readonly simulatedMs: number;
 }
 
-/** Returns jobs for seeds that draw all of the mutant's faults: the recorded seed, and then the lowest ones. */
-function jobsFor({ seed: recorded, faults, scenario, seconds = 60 }: SimulatedMutant, count: number): Job[] {
+/** Returns jobs for the lowest seeds that draw all of the mutant's faults. */
+function jobsFor({ faults, scenario, seconds = 60, needsPoints }: SimulatedMutant, count: number): Job[] {
   const suits = (seed: number): boolean => (faults ?? []).every((fault) => drawFaults(seed).has(fault));
-  const seeds = new Set([recorded].filter(suits));
-  const first = recorded < FIRST_POINTS_SEED ? 1 : FIRST_POINTS_SEED;
-  for (let seed = first; seeds.size < count && seed < MAX_SEED; seed++) if (suits(seed)) seeds.add(seed);
-  return Array.from(seeds, (seed) => ({ seed, seconds, only: faults ?? null, scenario }));
+  const seeds: number[] = [];
+  const first = needsPoints ? FIRST_POINTS_SEED : 1;
+  for (let seed = first; seeds.length < count && seed < MAX_SEED; seed++) if (suits(seed)) seeds.push(seed);
+  return seeds.map((seed) => ({ seed, seconds, only: faults ?? null, scenario }));
 }
 
 /** Returns the first failure with the mutant within `maxSeeds` seeds. Throws with the reason if there is none. */

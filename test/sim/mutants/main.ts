@@ -1,11 +1,9 @@
 /** `npm run sim:mutants`: runs each deliberate bug. Exits with 1 unless all are caught, and 2 on a usage error. */
-import { readFileSync, writeFileSync } from 'node:fs';
 import { jobShare, readFlags, whole } from '../../command-line.js';
+import { MUTANTS } from './all.js';
 import { type Failure, failingUnmutated, findFailure } from './by-simulator.js';
 import { catchByTest } from './by-test.js';
 import type { Mutant } from './mutant.js';
-import { REGRESSIONS } from './regressions.js';
-import { MUTANTS } from './table.js';
 
 const flags = readFlags(
   {
@@ -18,15 +16,8 @@ const flags = readFlags(
     seeds: { ...whole('the most seeds to try for a mutant'), default: '100' },
     jobs: { ...whole('processes'), default: '2' },
     shard: { ...jobShare('run share I of N, as in 2/4'), default: '1/1' },
-    record: { type: 'boolean', default: false, describe: 'write new seeds to table.ts' },
   },
 );
-
-function recordSeed(name: string, seed: number): void {
-  const table = new URL('table.ts', import.meta.url);
-  const row = new RegExp(`(name: '${name}',.*?seed:) \\d+`, 's');
-  writeFileSync(table, readFileSync(table, 'utf8').replace(row, `$1 ${seed}`));
-}
 
 const failures: Failure[] = [];
 
@@ -36,20 +27,17 @@ async function catchMutant(mutant: Mutant): Promise<string> {
   const failure = await findFailure(mutant, flags.seeds);
   failures.push(failure);
   const { job, violation } = failure;
-  const isNew = job.seed !== mutant.seed;
-  if (isNew && flags.record) recordSeed(mutant.name, job.seed);
-  return `seed ${job.seed}${isNew ? ' (new)' : ''} at ${violation.split('\n')[0]}`;
+  return `seed ${job.seed} at ${violation.split('\n')[0]}`;
 }
 
-const all = [...MUTANTS, ...REGRESSIONS];
-const unknown = flags.names.filter((name) => !all.some((mutant) => mutant.name === name));
+const unknown = flags.names.filter((name) => !MUTANTS.some((mutant) => mutant.name === name));
 if (unknown.length > 0) {
   console.error(`sim:mutants: unknown mutant: ${unknown.join(', ')}`);
   process.exit(2);
 }
-const queue = all
-  .filter(({ name }) => flags.names.length === 0 || flags.names.includes(name))
-  .filter((_, i) => i % flags.shard.count === flags.shard.index - 1);
+const queue = MUTANTS.filter(({ name }) => flags.names.length === 0 || flags.names.includes(name)).filter(
+  (_, i) => i % flags.shard.count === flags.shard.index - 1,
+);
 const total = queue.length;
 let caught = 0;
 

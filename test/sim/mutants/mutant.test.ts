@@ -1,14 +1,12 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { MUTANTS } from './all.js';
 import { isCrash, mutate, mutatedFile, ROOT } from './mutant.js';
-import { REGRESSIONS } from './regressions.js';
-import { MUTANTS } from './table.js';
 
 describe('the mutants', () => {
   it('match the source', () => {
-    for (const mutant of [...MUTANTS, ...REGRESSIONS])
-      expect.soft(() => mutatedFile(mutant), mutant.name).not.toThrow();
+    for (const mutant of MUTANTS) expect.soft(() => mutatedFile(mutant), mutant.name).not.toThrow();
   });
 
   it('name tests that exist', () => {
@@ -16,7 +14,7 @@ describe('the mutants', () => {
     const exists = (file: string, title: string): boolean =>
       readFileSync(resolve(ROOT, file), 'utf8').includes(title) ||
       existsSync(resolve(ROOT, file, '../testdata', title));
-    expect(REGRESSIONS.filter(({ test }) => !exists(...test))).toEqual([]);
+    expect(MUTANTS.filter((mutant) => 'test' in mutant && !exists(...mutant.test))).toEqual([]);
   });
 });
 

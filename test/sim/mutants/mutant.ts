@@ -29,8 +29,8 @@ export interface SimulatedMutant extends Mutation {
   readonly scenario?: ScenarioName;
   /** Simulated seconds of faults, 60 by default. */
   readonly seconds?: number;
-  /** A seed that has caught the mutant. It is tried first. */
-  readonly seed: number;
+  /** True if only the restore points of a continuous backup expose the mutant. */
+  readonly needsPoints?: boolean;
 }
 
 export type Mutant = SimulatedMutant | TestedMutant;

@@ -1,10 +1,7 @@
 /** Bugs that the simulator has found. Few schedules reach them, so each names the test that must catch it. */
 import type { TestedMutant } from './mutant.js';
-import { SHARED_COMMIT_MUTANTS } from './shared-commits.js';
 
 export const REGRESSIONS: readonly TestedMutant[] = [
-  ...SHARED_COMMIT_MUTANTS,
-
   // Ranges in transactions
   {
     name: 'range-coverage-unchecked',

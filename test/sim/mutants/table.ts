@@ -1,7 +1,7 @@
-/** The mutants that the simulator must catch: one deliberate bug per safety property. */
+/** Mutants of safety properties that the simulator catches within a few seeds. Rarer ones are in `directed.ts`. */
 import type { SimulatedMutant } from './mutant.js';
 
-export const MUTANTS: readonly SimulatedMutant[] = [
+export const SIMULATED_MUTANTS: readonly SimulatedMutant[] = [
   // Upgrades
   {
     name: 'level-active-too-early',
@@ -10,7 +10,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'scope.shards.ready(id, timeoutMs, level)',
     replace: 'scope.shards.ready(id, timeoutMs)',
     faults: ['rolling_upgrade'],
-    seed: 22,
   },
   {
     name: 'min-level-not-persisted',
@@ -19,7 +18,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'this.#save(level);',
     replace: '',
     faults: ['rolling_upgrade'],
-    seed: 22,
   },
 
   // Elections and replication
@@ -29,15 +27,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/raft/core/leadership/election.ts',
     find: 'core.vote === NO_REPLICA &&',
     replace: '',
-    seed: 1,
-  },
-  {
-    name: 'vote-not-persisted',
-    property: 'a vote survives a restart',
-    file: 'src/raft/core/raft-core.ts',
-    find: 'return this.#saved;',
-    replace: 'return { ...this.#saved, vote: 0 };',
-    seed: 2,
   },
   {
     name: 'vote-for-stale-log',
@@ -46,7 +35,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'core.log.isUpToDate(request.lastIndex, request.lastTerm)',
     replace: 'true',
     faults: ['leader_isolation'],
-    seed: 1,
   },
   {
     name: 'append-without-match',
@@ -55,7 +43,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: '!log.matches(append.prevIndex, append.prevTerm)',
     replace: 'append.prevIndex > log.last',
     faults: ['leader_isolation'],
-    seed: 1,
   },
   {
     name: 'commit-earlier-term',
@@ -64,7 +51,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'core.log.termOrZero(replicated) !== core.term',
     replace: 'false',
     faults: ['leader_isolation'],
-    seed: 2,
   },
   {
     name: 'commit-beyond-match',
@@ -72,7 +58,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/raft/core/replication/replication.ts',
     find: 'Math.min(member.match, core.log.commit)',
     replace: 'core.log.commit',
-    seed: 2,
   },
 
   // Log durability
@@ -82,7 +67,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/raft/core/replication/follower.ts',
     find: 'outbox.sendAfterAppend(',
     replace: 'outbox.send(',
-    seed: 2,
   },
   {
     name: 'segment-directory-not-synced',
@@ -92,7 +76,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'file.sync();',
     scenario: 'crashDuringSegmentRoll',
     seconds: 1,
-    seed: 2,
   },
   {
     name: 'failed-sync-ignored',
@@ -101,7 +84,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'this.#log.sync();',
     replace: 'try { this.#log.sync(); } catch {}',
     faults: ['sync_failure'],
-    seed: 2,
   },
   {
     name: 'corruption-taken-for-torn-tail',
@@ -110,7 +92,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'classifyGaps(found, synced)',
     replace: 'classifyGaps(found, 0)',
     faults: ['corruption'],
-    seed: 1,
   },
   {
     name: 'lost-end-taken-for-torn-tail',
@@ -120,7 +101,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'recover(files, null)',
     faults: ['corruption'],
     seconds: 15,
-    seed: 5,
   },
   {
     name: 'compact-before-flush',
@@ -128,44 +108,15 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/raft/runtime/snapshot/log-compaction.ts',
     find: 'rows.engine.flush()',
     replace: 'Promise.resolve()',
-    seed: 1,
   },
 
   // Snapshots
-  {
-    name: 'catch-up-not-retained',
-    property: 'a follower catches up after one snapshot while writes continue',
-    file: 'src/raft/runtime/snapshot/catch-up-tracker.ts',
-    find: 'environment.log.retain(group, after, to);',
-    replace: '',
-    caughtBy: 'snapshots',
-    scenario: 'catchUpUnderWrites',
-    seconds: 1,
-    seed: 3,
-  },
   {
     name: 'snapshot-not-flushed',
     property: 'a snapshot is durable before it replaces the log',
     file: 'src/raft/runtime/snapshot/snapshot-receiver.ts',
     find: 'await stream.engine!.flush();',
     replace: '',
-    seed: 1,
-  },
-  {
-    name: 'snapshot-keeps-conflicting-log',
-    property: 'a snapshot replaces a conflicting log',
-    file: 'src/raft/core/replication/follower.ts',
-    find: 'log.matches(snapshot.index, snapshot.term)',
-    replace: 'snapshot.index <= log.last',
-    seed: 27,
-  },
-  {
-    name: 'snapshot-without-configuration',
-    property: 'a snapshot installs its configuration',
-    file: 'src/raft/core/replication/follower.ts',
-    find: 'core.conf = snapshot.conf;',
-    replace: '',
-    seed: 4,
   },
 
   // Forks
@@ -176,67 +127,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'await checkpoint.sync();',
     replace: '',
     faults: ['splits', 'quick_restart'],
-    seed: 1,
-  },
-  {
-    name: 'fork-resets-replica',
-    property: 'a repeated fork leaves a replica with state alone',
-    file: 'src/raft/runtime/forker.ts',
-    find: 'replica.conf.voters.length === 0 &&',
-    replace: '',
-    scenario: 'lateFork',
-    seconds: 1,
-    seed: 6,
-  },
-  {
-    name: 'child-founded-empty',
-    property: 'a shard that is split off starts only from a checkpoint or a snapshot',
-    file: 'src/kv/cluster/membership/replica-reconciler.ts',
-    find: '|| !hasInitialMembers',
-    replace: '',
-    faults: ['splits'],
-    seed: 15,
-  },
-
-  // Membership
-  {
-    name: 'stop-not-announced',
-    property: 'two nodes that stop together do not count on each other',
-    file: 'src/kv/cluster/membership/stop-guard.ts',
-    find: 'liveness.markStopping();',
-    replace: '',
-    caughtBy: 'has no majority',
-    scenario: 'stopOfRequiredNode',
-    seconds: 2,
-    seed: 15,
-  },
-  {
-    name: 'unlimited-moves',
-    property: 'a node sends and receives a limited number of replicas at a time',
-    file: 'src/shardctrl/membership/move-limits.ts',
-    find: 'nodes.filter((other) => other === node).length < max + reserved',
-    replace: 'true',
-    seed: 13,
-  },
-  {
-    name: 'joint-commit-by-new-voters',
-    property: 'a joint configuration commits with a majority of both halves',
-    file: 'src/raft/core/leadership/leadership.ts',
-    find: 'committedIndex(this.voters, this.outgoing)',
-    replace: 'committedIndex(this.voters, [])',
-    scenario: 'drainAcrossZones',
-    seconds: 1,
-    seed: 19,
-  },
-  {
-    name: 'lagging-learner-promoted',
-    property: 'a learner catches up before it votes',
-    file: 'src/raft/core/membership/membership.ts',
-    find: 'behind !== NO_REPLICA',
-    replace: 'false',
-    scenario: 'slowLearner',
-    seconds: 1,
-    seed: 2,
   },
 
   // Reads
@@ -246,15 +136,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/raft/core/reads/reads.ts',
     find: 'if (lead.isOnlyVoter) respond',
     replace: 'if (true) respond',
-    seed: 1,
-  },
-  {
-    name: 'follower-read-without-quorum',
-    property: 'a forwarded read needs a round unless its sender and the leader are a quorum',
-    file: 'src/raft/core/reads/reads.ts',
-    find: 'core.leading?.isQuorumWith(from) &&',
-    replace: 'core.leading !== null &&',
-    seed: 8,
   },
   {
     name: 'read-before-apply',
@@ -262,17 +143,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/raft/runtime/read/pending-reads.ts',
     find: 'confirmed.index <= index',
     replace: 'confirmed.index <= index + 1',
-    seed: 2,
-  },
-  {
-    name: 'staleness-understated',
-    property: 'a stale read respects its bound',
-    file: 'src/raft/runtime/read/leader-contact.ts',
-    find: 'note(bound, asOfMs',
-    replace: 'note(this.#core.commit, asOfMs',
-    scenario: 'staleReadAtLaggingFollower',
-    seconds: 1,
-    seed: 5,
   },
 
   // Idempotency
@@ -282,7 +152,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/storage/store/commands/idempotency.ts',
     find: 'idempotencyExpires(row) <= clockMs',
     replace: 'true',
-    seed: 2,
   },
   {
     name: 'fingerprint-ignored',
@@ -290,7 +159,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/storage/store/commands/idempotency.ts',
     find: 'sameFingerprint(row, fingerprint)',
     replace: 'true',
-    seed: 1,
   },
   {
     name: 'unsafe-client-retry',
@@ -300,7 +168,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'true',
     faults: ['client_loss'],
     seconds: 20,
-    seed: 2,
   },
 
   // Batches and session reads
@@ -312,7 +179,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: "replies === null ? { kind: 'unsent' } :",
     faults: ['loss', 'reset'],
     seconds: 30,
-    seed: 12,
   },
   {
     name: 'batch-out-of-order',
@@ -320,7 +186,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/data/routing/batch.ts',
     find: "key.toString('latin1')",
     replace: 'String(position)',
-    seed: 1,
   },
   {
     name: 'increment-clears-expiry',
@@ -328,7 +193,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/storage/store/commands/incr.ts',
     find: 'old?.expiresMs ??',
     replace: '',
-    seed: 1,
   },
   {
     name: 'counter-bound-ignored',
@@ -336,7 +200,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/storage/store/commands/incr.ts',
     find: 'detail !== null',
     replace: 'false',
-    seed: 1,
   },
   {
     name: 'refused-branch-applied',
@@ -344,7 +207,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/storage/store/txn/conclude.ts',
     find: 'if (refusal !== null) return refusal;',
     replace: "if (refusal !== null && refusal.code !== 'out_of_range') return refusal;",
-    seed: 1,
   },
   {
     name: 'session-index-ignored',
@@ -352,7 +214,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/cluster/replica/session-position.ts',
     find: 'replica.applied < index',
     replace: 'false',
-    seed: 1,
   },
 
   // Transactions and locks, as clients see them
@@ -363,18 +224,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'commit?.prepareIndex === prepared.index',
     replace: 'false',
     caughtBy: 'add up to',
-    seed: 1,
-  },
-  {
-    name: 'read-ignores-lock',
-    property: 'multi-key histories are strictly serializable',
-    file: 'src/kv/cluster/executor/local-executor.ts',
-    find: 'maxStalenessMs === null ? this.#whenUnlocked',
-    replace: 'sessionIndex !== null ? this.#whenUnlocked',
-    caughtBy: 'dependency cycle',
-    faults: ['txn_messages'],
-    seconds: 15,
-    seed: 7,
   },
   {
     name: 'waiter-gets-old-token',
@@ -385,7 +234,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'the fencing token of',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 23,
   },
   {
     name: 'lost-lock-writes',
@@ -396,7 +244,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'written with fencing token',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 23,
   },
   {
     name: 'lock-grants-last-waiter',
@@ -407,7 +254,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'granted out of order',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 23,
   },
   {
     name: 'lock-granted-while-held',
@@ -416,7 +262,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'revision === null ? this.grant() : null',
     replace: 'holder !== lease ? this.grant() : null',
     caughtBy: 'a second holder',
-    seed: 1,
   },
   {
     name: 'write-breaks-lock',
@@ -425,7 +270,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'applyTo(key, command, protectsLocks(state))',
     replace: 'applyTo(key, command, false)',
     caughtBy: 'broke the lock',
-    seed: 2,
   },
   {
     name: 'vote-hides-lock',
@@ -434,7 +278,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'return isLock ?',
     replace: 'return false ?',
     caughtBy: 'broke the lock',
-    seed: 2,
   },
   {
     name: 'release-deletes-successor',
@@ -445,7 +288,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'with a live lease',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 23,
   },
   {
     name: 'lease-deletes-detached-key',
@@ -454,7 +296,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'key.lease === lease;',
     replace: 'isLock ? key.lease === lease : key.revision !== null;',
     caughtBy: 'which had left it',
-    seed: 3,
   },
   {
     name: 'lease-end-ignores-renewal',
@@ -465,7 +306,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'ms early',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 4,
   },
   {
     name: 'lease-keys-deleted-singly',
@@ -477,7 +317,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'vanished in part',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 10,
   },
   {
     name: 'ended-lease-renewed',
@@ -486,7 +325,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: "outcome.kind === 'touched' ? ok(null) : notFound(lease)",
     replace: 'ok(null)',
     caughtBy: 'came back',
-    seed: 3,
   },
   {
     name: 'late-write-proposed',
@@ -498,7 +336,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     faults: ['slow_network'],
     scenario: 'lateWrites',
     seconds: 1,
-    seed: 4,
   },
   {
     name: 'late-transaction-proposed',
@@ -510,7 +347,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     faults: ['slow_network'],
     scenario: 'lateWrites',
     seconds: 1,
-    seed: 4,
   },
   {
     name: 'release-ignores-token',
@@ -522,7 +358,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     faults: ['slow_network'],
     scenario: 'lateReleases',
     seconds: 1,
-    seed: 4,
   },
   {
     name: 'release-ignores-idempotency-key',
@@ -534,7 +369,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     faults: ['slow_network'],
     scenario: 'lateReleases',
     seconds: 1,
-    seed: 4,
   },
   {
     name: 'ended-lease-keeps-locks',
@@ -546,7 +380,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     faults: ['slow_network'],
     scenario: 'endedLeases',
     seconds: 1,
-    seed: 2,
   },
   {
     name: 'ended-waiter-gets-token',
@@ -558,7 +391,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     faults: ['slow_network'],
     scenario: 'endedLeases',
     seconds: 1,
-    seed: 2,
   },
   {
     name: 'ended-lease-passes-fence',
@@ -570,7 +402,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     faults: ['slow_network'],
     scenario: 'endedLeases',
     seconds: 1,
-    seed: 2,
   },
   {
     name: 'lease-never-expires',
@@ -581,7 +412,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'outlived their lease',
     faults: ['slow_network'],
     seconds: 10,
-    seed: 2,
   },
 
   // Expiry
@@ -592,7 +422,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'isDue && !state.txns.isLocked(key) && !isReserved(key) ? MISSING :',
     replace: '',
     faults: ['slot_moves', 'migration_traffic', 'slow_disk'],
-    seed: 10,
   },
   {
     name: 'held-row-misses-write',
@@ -600,7 +429,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/raft/runtime/apply/row-reader.ts',
     find: 'if (row !== undefined) row.value = value;',
     replace: '',
-    seed: 3,
   },
   {
     name: 'apply-blocks-on-disk',
@@ -609,7 +437,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'this.#pins.add(keys)',
     replace: 'null',
     caughtBy: 'blocking read',
-    seed: 1,
   },
   {
     name: 'filter-trusted-before-rebuild',
@@ -618,7 +445,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'if (!this.#isComplete) return true;',
     replace: '',
     faults: ['quick_restart'],
-    seed: 3,
   },
   {
     name: 'list-misses-buffered-writes',
@@ -626,7 +452,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/raft/runtime/apply/applied-state.ts',
     find: 'snapshotWith(this.#unwritten(whole),',
     replace: 'snapshotWith([],',
-    seed: 1,
   },
   {
     name: 'cached-range-misses-write',
@@ -634,7 +459,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/raft/runtime/apply/range-cache.ts',
     find: 'Object.assign(block, withRow(block, key, value));',
     replace: '',
-    seed: 1,
   },
   {
     name: 'batch-results-swapped',
@@ -642,7 +466,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/cluster/executor/joined-writes.ts',
     find: '? result.results :',
     replace: '? result.results.toReversed() :',
-    seed: 3,
   },
   {
     name: 'shard-clock-goes-back',
@@ -651,7 +474,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'Math.max(state.clockMs, timestampOf(asBuffer(entry.data)))',
     replace: 'timestampOf(asBuffer(entry.data))',
     faults: ['slot_moves', 'leader_transfer', 'clock_rate', 'slow_disk'],
-    seed: 19,
   },
 
   // Migration
@@ -662,7 +484,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: '!state.slots.control.serves(slot)',
     replace: 'false',
     faults: ['slot_moves', 'migration_traffic', 'slow_disk'],
-    seed: 10,
   },
   {
     name: 'dirty-keys-not-tracked',
@@ -671,16 +492,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'state.exporting(slot)',
     replace: 'false',
     faults: ['slot_moves', 'migration_traffic'],
-    seed: 1,
-  },
-  {
-    name: 'install-ignores-digest',
-    property: 'only a complete copy is installed',
-    file: 'src/kv/storage/store/migration/slot-commands.ts',
-    find: 'totals.digest !== command.digest',
-    replace: 'false',
-    faults: ['slot_moves', 'leader_transfer', 'torn_page'],
-    seed: 2,
   },
   {
     name: 'revision-not-carried',
@@ -688,27 +499,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/storage/store/migration/slot-commands.ts',
     find: 'Math.max(state.revision, command.revision)',
     replace: 'state.revision',
-    seed: 1,
-  },
-  {
-    name: 'frozen-batch-resumable',
-    property: 'a new driver resumes only batches that were never frozen',
-    file: 'src/shardctrl/migration/progress-recorder.ts',
-    find: 'if (isResumable({ ...batch, ...(this.#logged && { progress: this.#logged }) })) await this.#record(this.#progress);',
-    replace: '',
-    scenario: 'resumedCopy',
-    seconds: 1,
-    seed: 2,
-  },
-  {
-    name: 'resumed-copy-skips-keys',
-    property: 'a copy resumes at the first record that it has not sent',
-    file: 'src/kv/storage/store/migration/record-export.ts',
-    find: 'this.#rows[0]?.key ?? this.#unread[0]?.gte ?? null',
-    replace: 'this.#unread[0]?.gte ?? null',
-    scenario: 'resumedCopy',
-    seconds: 1,
-    seed: 2,
   },
   {
     name: 'unfreeze-before-abort',
@@ -717,7 +507,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'if (isServing) await',
     replace: 'await',
     faults: ['slot_moves', 'leader_transfer', 'late_install'],
-    seed: 4,
   },
 
   // Cleanup
@@ -728,7 +517,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'unowned.hasRow(key)',
     replace: 'true',
     seconds: 10,
-    seed: 1,
   },
   {
     name: 'cleanup-skips-a-table',
@@ -737,7 +525,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'bySlot(slotIndexKey),',
     replace: '',
     seconds: 10,
-    seed: 1,
   },
   {
     name: 'import-over-unowned-rows',
@@ -747,7 +534,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: '? NO_SLOTS : NO_SLOTS',
     scenario: 'returningSlot',
     seconds: 1,
-    seed: 2,
   },
 
   // Controller
@@ -757,7 +543,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/shardctrl/state/commands/plan-start.ts',
     find: 'running !== null',
     replace: 'false',
-    seed: 2,
   },
   {
     name: 'bootstrapped-controller-kept',
@@ -766,19 +551,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'host.has(CONTROLLER_GROUP)',
     replace: 'false',
     faults: ['disk_replacement'],
-    seed: 13,
-  },
-  {
-    name: 'drained-incarnation-returns',
-    property: 'a drained id returns only as a new incarnation',
-    file: 'src/shardctrl/model/shard-map.ts',
-    find: '[...nodes, ...reusable].every(',
-    replace: 'nodes.every(',
-    caughtBy: 'as its old incarnation',
-    faults: [],
-    scenario: 'reusedId',
-    seconds: 2,
-    seed: 38,
   },
   {
     name: 'early-readmission',
@@ -787,7 +559,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'groupsOf(map).some(([, group]) => hasReplicaOn(group, node))',
     replace: 'false',
     faults: ['disk_replacement'],
-    seed: 13,
   },
   {
     name: 'single-replica-shard',
@@ -796,7 +567,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'size < minimum',
     replace: 'size < 1',
     seconds: 1,
-    seed: 1,
   },
   {
     name: 'settings-not-persisted',
@@ -804,17 +574,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/shardctrl/state/controller-state.ts',
     find: 'this.#rows.put(rowKey(RowKind.Settings), settings);',
     replace: '',
-    seed: 4,
-  },
-  {
-    name: 'resize-done-early',
-    property: 'a plan is done only when its shards have the requested replicas',
-    file: 'src/shardctrl/state/commands/members.ts',
-    find: 'hasSize(group, resize.after.length)',
-    replace: 'true',
-    scenario: 'replicationFactor',
-    seconds: 1,
-    seed: 32,
   },
 
   // Watch
@@ -825,17 +584,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: '!this.#hasRead(freeze)',
     replace: 'false',
     faults: ['slot_moves', 'migration_traffic', 'slow_network'],
-    seed: 7,
-  },
-  {
-    name: 'watch-ignores-departure',
-    property: 'a key watch follows its key to another shard',
-    file: 'src/kv/data/watch/filter.ts',
-    find: "kind !== 'prefix' && containsSlot(event.slots, slotOfKey(bytes))",
-    replace: 'false',
-    faults: ['slot_moves'],
-    seconds: 15,
-    seed: 7,
   },
   {
     name: 'watch-repeats-events',
@@ -843,15 +591,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/data/watch/change-merger.ts',
     find: 'if (!isAfter(position, reader.position)) continue;',
     replace: '',
-    seed: 2,
-  },
-  {
-    name: 'watch-below-floor',
-    property: 'a cursor below the floor expires instead of skipping events',
-    file: 'src/kv/data/watch/history-service.ts',
-    find: 'after < history.floor',
-    replace: 'false',
-    seed: 1,
   },
   {
     name: 'watch-misses-expiry',
@@ -861,7 +600,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: "if (kind !== 'expire') state.history.append(",
     faults: ['slow_network'],
     seconds: 10,
-    seed: 4,
   },
 
   // Backup
@@ -871,17 +609,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/maintenance/backup/backup-source.ts',
     find: 'replica.lastIndex === index',
     replace: 'true',
-    seed: 1,
-  },
-  {
-    name: 'backup-ignores-decisions',
-    property: 'a backup contains whole transactions',
-    file: 'src/kv/maintenance/backup/assign-parts.ts',
-    find: '({ decisions }) => decisions',
-    replace: '() => []',
-    faults: ['txn_messages'],
-    seconds: 30,
-    seed: 23,
   },
   {
     name: 'point-drops-deletion',
@@ -890,8 +617,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: "whole.push(encodeRemoval(event.key, '', event.revision));",
     replace: 'continue;',
     caughtBy: 'restore point',
+    needsPoints: true,
     seconds: 15,
-    seed: 1000,
   },
   {
     name: 'point-drops-moved-key',
@@ -900,9 +627,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: '[...freezes, ',
     replace: '[',
     caughtBy: 'restore point',
+    needsPoints: true,
     faults: ['splits'],
     seconds: 30,
-    seed: 1000,
   },
   {
     name: 'point-drops-unfinished',
@@ -911,8 +638,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: "shards.map((part) => pinned.pages(part, 'unfinished'))",
     replace: '[]',
     caughtBy: 'restore point',
+    needsPoints: true,
     seconds: 15,
-    seed: 1002,
   },
   {
     name: 'aborted-restore-kept',
@@ -922,37 +649,15 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'false && progress',
     caughtBy: 'serves',
     seconds: 1,
-    seed: 1,
-  },
-
-  // Recovery from a lost majority
-  {
-    name: 'lost-nodes-not-fenced',
-    property: 'a node that was declared lost is rejected',
-    file: 'src/kv/maintenance/recovery/recovered-map.ts',
-    find: 'declareLost(opening, lost)',
-    replace: '{ ...opening, replacing: lost }',
-    caughtBy: 'the lost nodes to be rejected',
-    seconds: 1,
-    seed: 5,
   },
 
   // Access control
-  {
-    name: 'token-cache-trusted-forever',
-    property: 'a node that is cut off stops accepting a revoked token',
-    file: 'src/kv/auth/authenticator.ts',
-    find: 'cache.ageMs > cacheMs',
-    replace: 'false',
-    seed: 17,
-  },
   {
     name: 'token-miss-is-final',
     property: 'a new token is valid on every node at once',
     file: 'src/kv/auth/authenticator.ts',
     find: 'if (!cached.mayBeNew)',
     replace: 'if (true)',
-    seed: 2,
   },
   {
     name: 'import-revives-token',
@@ -960,7 +665,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/shardctrl/state/commands/access.ts',
     find: 'access.wasRevoked(tokenId(token.hash))',
     replace: 'false',
-    seed: 2,
   },
 
   // Splits
@@ -972,7 +676,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'Table.Unowned, Table.TxnPrepared,',
     caughtBy: 'split inheritance',
     faults: ['splits', 'txn_messages'],
-    seed: 1,
   },
   {
     name: 'split-reuses-child',
@@ -982,70 +685,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'false',
     caughtBy: 'split inheritance',
     faults: ['splits'],
-    seed: 1,
   },
 
   // Two-phase commit
-  {
-    name: 'unknown-decision-aborts',
-    property: 'participants stay prepared while the outcome of the decision is unknown',
-    file: 'src/kv/data/txn/solo-commit.ts',
-    find: "if (outcome.kind === 'unknown') return outcome;",
-    replace: "if (outcome.kind === 'unknown') return this.#abort(id).then(() => outcome);",
-    faults: ['txn_messages'],
-    seconds: 30,
-    seed: 6,
-  },
-  {
-    name: 'unknown-decision-rejected',
-    property: 'a transaction that may have committed is not reported as rejected',
-    file: 'src/kv/data/txn/solo-commit.ts',
-    find: "if (outcome.kind === 'unknown') return outcome;",
-    replace: "if (outcome.kind === 'unknown') return LEADERSHIP_LOST;",
-    faults: ['txn_messages'],
-    seconds: 15,
-    seed: 6,
-  },
-  {
-    name: 'participant-presumes-abort',
-    property: 'a participant never decides on its own',
-    file: 'src/kv/data/txn/recovery-task.ts',
-    find: "if (outcome !== null && outcome.kind !== 'resolved') return;",
-    replace: '',
-    faults: ['txn_messages'],
-    seconds: 30,
-    seed: 23,
-  },
-  {
-    name: 'lost-finish-confirmed',
-    property: 'a decision is resent until every participant has confirmed it',
-    file: 'src/kv/data/txn/finisher.ts',
-    find: "kind === 'ok' ?",
-    replace: 'true ?',
-    faults: ['txn_messages'],
-    seconds: 15,
-    seed: 1,
-  },
-  {
-    name: 'repeated-prepare-commits',
-    property: 'a prepare that is repeated after its finish writes nothing',
-    file: 'src/kv/storage/store/txn/participant-commands.ts',
-    find: 'commit?.prepareIndex === prepared.index',
-    replace: 'commit !== null',
-    faults: ['txn_messages'],
-    seconds: 30,
-    seed: 1,
-  },
-  {
-    name: 'pending-record-kept',
-    property: 'a home aborts the attempts that have no coordinator',
-    file: 'src/kv/data/txn/recovery-task.ts',
-    find: "proposals.push(participant.release(shard.replica, { kind: 'txn_resolve', id }));",
-    replace: 'continue;',
-    faults: ['txn_messages', 'txn_interruption', 'all_down'],
-    seconds: 30,
-    seed: 14,
-  },
   {
     name: 'list-ignores-locks',
     property: 'a list sees every acknowledged transaction',
@@ -1055,47 +697,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'dependency cycle',
     faults: ['txn_messages'],
     seconds: 15,
-    seed: 4,
-  },
-  {
-    name: 'session-omits-participants',
-    property: 'a session read sees the writes of its transaction on every shard',
-    file: 'src/kv/storage/store/txn/conclude.ts',
-    find: '[[shard, index], ...handoff]',
-    replace: '[...handoff]',
-    caughtBy: 'a session read after',
-    faults: ['txn_messages'],
-    seconds: 30,
-    seed: 7,
-  },
-  {
-    name: 'decision-forgotten-early',
-    property: 'a decision outlives the locks of its participants',
-    file: 'src/kv/data/txn/finisher.ts',
-    find: 'missing.length === 0',
-    replace: 'true',
-    faults: ['txn_messages'],
-    seconds: 30,
-    seed: 23,
-  },
-  {
-    name: 'auto-split-reshards-everything',
-    property: 'an automatic split involves only the oversized shard',
-    file: 'src/shardctrl/balance/auto-splitter.ts',
-    find: 'id !== source.id',
-    replace: 'false',
-    faults: ['auto_balance'],
-    seed: 14,
-  },
-  {
-    name: 'verified-without-a-member',
-    property: 'a shard counts as verified only if all its replicas were compared',
-    file: 'src/kv/maintenance/verify/shard-result.ts',
-    find: 'verification.complete ? null',
-    replace: 'index !== null ? null',
-    faults: ['scheduled_verify', 'kill', 'partition'],
-    caughtBy: 'verification results',
-    seed: 182,
   },
   {
     name: 'cold-corruption-kept',
@@ -1106,7 +707,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     scenario: 'coldCorruption',
     seconds: 1,
     caughtBy: 'cold corruption',
-    seed: 2,
   },
   {
     name: 'keep-drops-expiry',
@@ -1114,27 +714,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/storage/store/commands/put.ts',
     find: 'command.keepsExpiry ?',
     replace: 'false ?',
-    seed: 3,
-  },
-  {
-    name: 'transact-trusts-errors',
-    property: 'transact() retries an error that follows inconsistent reads',
-    file: 'src/kv/client/transact/transact.ts',
-    find: 'if (this.#keys.isReadError(error) ||',
-    replace: 'if (true ||',
-    faults: ['slow_network'],
-    seconds: 30,
-    seed: 10,
-  },
-  {
-    name: 'decision-never-forgotten',
-    property: 'no transaction record remains at the end',
-    file: 'src/kv/data/txn/recovery-task.ts',
-    find: 'delivered.length > 0',
-    replace: 'false',
-    faults: ['txn_messages'],
-    seconds: 15,
-    seed: 23,
   },
   {
     name: 'freeze-ignores-locks',
@@ -1143,7 +722,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'keys.some(({ slot }) => containsSlot(slots, slot))',
     replace: 'false',
     faults: ['splits', 'txn_messages'],
-    seed: 1,
   },
 
   // Ranges and logs
@@ -1156,17 +734,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'was written while',
     faults: ['txn_messages'],
     seconds: 30,
-    seed: 4,
-  },
-  {
-    name: 'range-lock-over-key-lock',
-    property: 'a range is not locked while a key in it is',
-    file: 'src/kv/storage/store/format/lock-ranges.ts',
-    find: 'if (isInRanges(ranges, name)) return true;',
-    replace: ';',
-    caughtBy: 'held a key in it',
-    faults: [],
-    seed: 9,
   },
   {
     name: 'freeze-under-range-lock',
@@ -1176,7 +743,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'false',
     caughtBy: 'with locks is frozen',
     faults: ['slot_moves', 'migration_traffic', 'txn_messages'],
-    seed: 1,
   },
   {
     name: 'fingerprint-ignores-revision',
@@ -1186,7 +752,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: '',
     caughtBy: 'no serial order',
     faults: [],
-    seed: 3,
   },
   {
     name: 'aborted-append-uses-position',
@@ -1199,7 +764,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'logs: ',
     faults: [],
     seconds: 30,
-    seed: 2,
   },
 
   // Snapshot reads
@@ -1212,7 +776,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'in a list, the balances',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 19,
   },
   {
     name: 'list-not-serializable',
@@ -1224,7 +787,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'dependency cycle',
     faults: ['txn_messages'],
     seconds: 15,
-    seed: 13,
   },
   {
     name: 'redis-select-fails-with-shard',
@@ -1238,7 +800,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'a SELECT failed',
     scenario: 'pipelinesDuringOutage',
     seconds: 1,
-    seed: 1,
   },
   {
     name: 'redis-select-lost-with-block',
@@ -1249,7 +810,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'redis: ',
     scenario: 'pipelinesDuringOutage',
     seconds: 1,
-    seed: 4,
   },
   {
     name: 'splice-drops-head',
@@ -1260,7 +820,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'redis: ',
     scenario: 'pipelinesDuringOutage',
     seconds: 1,
-    seed: 2,
   },
   {
     name: 'redis-unsafe-tryagain',
@@ -1271,18 +830,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'applies a write twice',
     scenario: 'pipelinesDuringOutage',
     seconds: 1,
-    seed: 1,
-  },
-  {
-    name: 'redis-timeout-per-batch',
-    property: 'the commands of a pipeline share one timeout',
-    file: 'src/kv/redis/connections/wait-budget.ts',
-    find: 'this.#isUntouched ? REQUEST_TIMEOUT_MS : this.#limit(steps, startMs)',
-    replace: 'REQUEST_TIMEOUT_MS',
-    caughtBy: 'late reply',
-    scenario: 'pipelinesDuringOutage',
-    seconds: 1,
-    seed: 10,
   },
   {
     name: 'read-only-not-confirmed',
@@ -1293,18 +840,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'in a transaction, the balances',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 7,
-  },
-  {
-    name: 'confirmation-ignores-locks',
-    property: 'a snapshot shows all of a transaction or nothing',
-    file: 'src/kv/data/snapshot-reads/snapshot-service.ts',
-    find: "hasLocks(machine, matches) ? 'locked' : null",
-    replace: 'null',
-    caughtBy: 'the balances',
-    faults: ['slow_network'],
-    seconds: 30,
-    seed: 268,
   },
   {
     name: 'confirmation-ignores-writes',
@@ -1315,41 +850,5 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'the balances',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 7,
-  },
-
-  // Slow nodes
-  {
-    name: 'slow-leader-stays',
-    property: 'a slow leader gives way',
-    file: 'src/kv/cluster/membership/transfer-leaderships.ts',
-    find: 'health.reportedProblemsOf(self)',
-    replace: 'health.problemsOf(self)',
-    caughtBy: 'did not give way',
-    scenario: 'slowLeader',
-    seconds: 1,
-    seed: 64,
-  },
-  {
-    name: 'slow-leader-returns',
-    property: 'the controller returns no leadership to a slow node',
-    file: 'src/kv/cluster/peers/node-health.ts',
-    find: 'this.reportedProblemsOf(id)',
-    replace: 'this.problemsOf(id)',
-    caughtBy: 'while it is slow',
-    scenario: 'slowLeader',
-    seconds: 1,
-    seed: 64,
-  },
-  {
-    name: 'slow-by-fixed-limit',
-    property: 'a node is slow only in comparison with its peers',
-    file: 'src/kv/cluster/peers/slow-node-detector.ts',
-    find: 'SLOW_FACTOR * peerMs + ',
-    replace: '',
-    caughtBy: 'equally slow',
-    scenario: 'slowEverywhere',
-    seconds: 1,
-    seed: 64,
   },
 ];

@@ -10,7 +10,7 @@ import { recordsOf, startFollowing } from '../../support/sim-follow.js';
 import { bankViolation, instantViolation } from '../invariants/backup/consistent-cut.js';
 import { type BackupsOptions, TOGETHER_PROBABILITY, transferTogether } from './backups.js';
 
-/** Seeds from this one on have a continuous backup. Lower ones keep the schedules on which recorded seeds rely. */
+/** Seeds from this one on have a continuous backup. Most mutants do not need one, and run lower seeds. */
 export const FIRST_POINTS_SEED = 1_000;
 /** The restorable points that must be written after the faults. */
 const FINAL_POINTS = 4;
