@@ -25,7 +25,7 @@ const DEPENDENCIES = Object.keys(root.dependencies);
 const requiredPackages: Plugin = {
   name: 'required-packages',
   setup({ onResolve, onLoad }) {
-    const filter = /^(@opentelemetry\/.*|axios|express|node:http|pino|yaml|zod)$/;
+    const filter = /^(@opentelemetry\/.*|axios|express|node:http|pino|undici|yaml|zod)$/;
     onResolve({ filter, namespace: 'file' }, ({ path }) => ({ path, namespace: 'required' }));
     onLoad({ filter, namespace: 'required' }, ({ path }) => ({ contents: `module.exports = require('${path}');` }));
   },

@@ -43,7 +43,7 @@ const ADAPTERS = [
   /^src\/kv\/node\/(address-file|data-dir|disk-probe|disk-reserve|marker-files|identity|listeners|quarantine|start-node|system-ports)\.ts$/,
 ];
 const IO_MODULE =
-  /^(node:(fs|net|https?|tls|dgram|child_process|worker_threads|os)\b|(level|express|axios|ioredis)$|@opentelemetry\/(sdk|exporter))/;
+  /^(node:(fs|net|https?|tls|dgram|child_process|worker_threads|os)\b|(level|express|axios|ioredis|undici)$|@opentelemetry\/(sdk|exporter))/;
 const NONDETERMINISTIC_CALL =
   /^(new Date\(\)|(Date\.now|performance\.now|Math\.random|set(Timeout|Interval|Immediate)|random(UUID|Bytes))\()/;
 /** Helpers without dependencies, which any module may import directly. */

@@ -1,12 +1,11 @@
 /**
  * Sends the measured requests over HTTP/1.1, with one request at a time on each keep-alive connection.
  *
- * `QuorateClient` would hide failures by retrying and delay requests for batches. Also, it and `node:http` take so much
- * CPU per request that on a small host, they would add half or more to the measured median.
+ * `QuorateClient` would hide failures by retrying and delay requests for batches. Also, it and `node:http` take much more
+ * CPU per request than undici, which on a small host would add to the measured latency.
  */
-import { connect, isIP, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { connect as connectTls, type SecureContext } from 'node:tls';
+import { buildConnector, Client, type Dispatcher, errors } from 'undici';
 import { Credentials } from '../../client/calls/credentials.js';
 import type { QuorateClientOptions } from '../../client/index.js';
 import { systemClock } from '../../client/system-ports.js';
@@ -16,9 +15,7 @@ export interface BenchRequest {
   readonly method: 'GET' | 'PUT' | 'POST';
   /** Already encoded, without a query. */
   readonly path: string;
-  /** Header lines, each ending in CRLF. */
-  readonly headers?: string;
-  /** ASCII. */
+  readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string;
 }
 
@@ -33,7 +30,8 @@ export interface PoolOptions extends Pick<QuorateClientOptions, 'endpoints' | 'c
 
 interface Endpoint {
   readonly url: URL;
-  readonly idle: Connection[];
+  /** Each holds one connection. undici's `Pool` would search all of them for every request. */
+  readonly idle: Client[];
   inFlight: number;
   avoidUntilMs: number;
   wasUnreachable: boolean;
@@ -44,80 +42,71 @@ const CONNECT_TIMEOUT_MS = 2_000;
 const AVOID_MS = 2_000;
 const RECONNECT_DELAY_MS = 100;
 const MAX_SERVER_TIMEOUT_MS = 60_000;
-/** Only the start of a response is kept. It holds the headers, and an error or the outcome of a transaction. */
+/** Only the start of a body is kept. It holds an error or the outcome of a transaction. */
 const MAX_KEPT_BYTES = 16 * 1024;
-const LAST_CHUNK = '\r\n0\r\n\r\n';
 
-class Connection {
-  readonly #socket: Socket;
-  #pending: { resolve(response: string): void; reject(error: Error): void } | null = null;
-  #start = '';
-  #tail = '';
-  #receivedBytes = 0;
+/** The status of a response, and the start of its body. */
+interface Reply {
+  readonly status: number;
+  readonly content: string;
+}
 
-  constructor(url: URL, secureContext: SecureContext | undefined) {
-    const host = url.hostname.replace(/^\[|\]$/g, '');
-    const isSecure = url.protocol === 'https:';
-    const address = { host, port: Number(url.port || (isSecure ? 443 : 80)) };
-    this.#socket = isSecure
-      ? connectTls({ ...address, secureContext, servername: isIP(host) === 0 ? host : undefined })
-      : connect(address);
-    this.#socket
-      .setNoDelay(true)
-      .once(isSecure ? 'secureConnect' : 'connect', () => this.#pending?.resolve(''))
-      .on('data', (chunk: Buffer) => this.#receive(chunk))
-      // A host with several addresses fails with an AggregateError, which has a code but no message.
-      .on('error', (error: NodeJS.ErrnoException) => this.#pending?.reject(new Error(error.message || error.code)))
-      .on('close', () => this.#pending?.reject(new Error('the connection was closed')));
-  }
+/** One request and its response. It uses `dispatch`, because undici's `request` creates a stream for every response. */
+class Exchange implements Dispatcher.DispatchHandler {
+  /** False for as long as the request is waiting for a connection. */
+  isSent = false;
+  #status = 0;
+  #content = '';
+  #resolve!: (reply: Reply) => void;
+  #reject!: (error: Error) => void;
 
-  get isOpen(): boolean {
-    return this.#socket.writable;
-  }
-
-  /** Resolves with the start of the response. Without a request, waits until the connection is established. */
-  exchange(request: string | null, timeoutMs: number): Promise<string> {
-    const onTimeout = () => this.#socket.destroy(new Error(`no response within ${Math.round(timeoutMs)} ms`));
+  /** Destroys the connection at the timeout. undici's own timeouts are coarse, and start over with every chunk. */
+  async run(connection: Client, request: Dispatcher.DispatchOptions, timeoutMs: number): Promise<Reply> {
+    const onTimeout = () => void connection.destroy(new Error(`no response within ${Math.round(timeoutMs)} ms`));
     const timer = setTimeout(onTimeout, timeoutMs);
-    return new Promise<string>((resolve, reject) => {
-      this.#pending = { resolve, reject };
-      if (request !== null) this.#socket.write(request, 'latin1');
-    }).finally(() => clearTimeout(timer));
+    try {
+      return await new Promise((resolve, reject) => {
+        this.#resolve = resolve;
+        this.#reject = reject;
+        connection.dispatch(request, this);
+      });
+    } finally {
+      clearTimeout(timer);
+    }
   }
 
-  close(): void {
-    this.#socket.destroy();
+  onRequestStart(): void {
+    this.isSent = true;
   }
 
-  #receive(chunk: Buffer): void {
-    this.#receivedBytes += chunk.length;
-    if (this.#start.length < MAX_KEPT_BYTES) this.#start += chunk.toString('latin1', 0, MAX_KEPT_BYTES);
-    const headEnd = this.#start.indexOf('\r\n\r\n');
-    if (headEnd < 0) return;
-    const head = this.#start.slice(0, headEnd);
-    const length = /\ncontent-length: *(\d+)/i.exec(head)?.[1];
-    if (length === undefined) {
-      // A proxy may send the body in chunks. No value of the workload contains a line break, so the end is unambiguous.
-      this.#tail = (this.#tail + chunk.subarray(-LAST_CHUNK.length).toString('latin1')).slice(-LAST_CHUNK.length);
-      if (this.#tail !== LAST_CHUNK) return;
-    } else if (this.#receivedBytes < headEnd + 4 + Number(length)) return;
-    this.#pending?.resolve(this.#start);
-    this.#start = this.#tail = '';
-    this.#receivedBytes = 0;
-    if (/\nconnection: *close/i.test(head)) this.close();
+  onResponseStart(_: Dispatcher.DispatchController, status: number): void {
+    this.#status = status;
+  }
+
+  onResponseData(_: Dispatcher.DispatchController, chunk: Buffer): void {
+    if (this.#content.length < MAX_KEPT_BYTES) this.#content += chunk.toString('latin1', 0, MAX_KEPT_BYTES);
+  }
+
+  onResponseEnd(): void {
+    this.#resolve({ status: this.#status, content: this.#content });
+  }
+
+  onResponseError(_: Dispatcher.DispatchController, error: NodeJS.ErrnoException): void {
+    // A host with several addresses fails with an AggregateError, which has a code but no message.
+    const message = error instanceof errors.SocketError ? 'the connection was closed' : error.message || error.code;
+    this.#reject(new Error(message));
   }
 }
 
 export class HttpPool {
   readonly #options: PoolOptions;
   readonly #endpoints: readonly Endpoint[];
-  readonly #trust: () => SecureContext | undefined;
+  readonly #connect: buildConnector.connector;
   readonly #credentials: Credentials;
-  readonly #clusterHeader: string;
   #turn = 0;
 
   constructor(options: PoolOptions) {
-    const { endpoints, ca, token, clusterId } = options;
+    const { endpoints, ca, token } = options;
     this.#options = options;
     this.#endpoints = endpoints.map((url) => ({
       url: new URL(url),
@@ -126,9 +115,11 @@ export class HttpPool {
       avoidUntilMs: 0,
       wasUnreachable: false,
     }));
-    this.#trust = followTrust(ca);
+    const trust = followTrust(ca);
+    // A connector keeps its CAs, so each connection needs a new one to follow their replacement.
+    this.#connect = (target, done) =>
+      buildConnector({ secureContext: trust(), timeout: CONNECT_TIMEOUT_MS })(target, done);
     this.#credentials = new Credentials(token, systemClock);
-    this.#clusterHeader = clusterId === null ? '' : `X-Quorate-Cluster: ${clusterId}\r\n`;
   }
 
   /**
@@ -137,38 +128,41 @@ export class HttpPool {
    * token was rejected and has been replaced.
    * @throws Error if the status is not 2xx, the connection breaks or the timeout passes
    */
-  async send({ method, path, headers = '', body = '' }: BenchRequest): Promise<string> {
-    const { timeoutMs } = this.#options;
+  async send({ method, path, headers, body }: BenchRequest): Promise<string> {
+    const { timeoutMs, clusterId } = this.#options;
     const deadlineMs = performance.now() + timeoutMs;
     for (let attempts = 1; ; attempts++) {
       const endpoint = this.#pick();
       const { url, idle } = endpoint;
-      let connection = idle.pop();
-      while (connection?.isOpen === false) connection = idle.pop();
-      let isSent = false;
+      const connection =
+        idle.pop() ?? new Client(url.origin, { connect: this.#connect, headersTimeout: 0, bodyTimeout: 0 });
+      const exchange = new Exchange();
       endpoint.inFlight++;
       try {
-        if (connection === undefined) {
-          connection = new Connection(url, this.#trust());
-          await connection.exchange(null, Math.min(CONNECT_TIMEOUT_MS, deadlineMs - performance.now()));
-        }
-        isSent = true;
-        const target = `${url.pathname.replace(/\/+$/, '')}${path}?timeout=${Math.min(timeoutMs, MAX_SERVER_TIMEOUT_MS)}ms`;
-        const length = method === 'GET' ? '' : `Content-Length: ${body.length}\r\n`;
         const { token } = this.#credentials;
-        const access =
-          token === undefined ? this.#clusterHeader : `Authorization: Bearer ${token}\r\n${this.#clusterHeader}`;
-        const request = `${method} ${target} HTTP/1.1\r\nHost: ${url.host}\r\n${access}${headers}${length}\r\n${body}`;
-        const response = await connection.exchange(request, Math.max(1, deadlineMs - performance.now()));
-        idle.push(connection);
-        const status = response.slice('HTTP/1.1 '.length, 'HTTP/1.1 200'.length);
-        const content = response.slice(response.indexOf('\r\n\r\n') + 4);
-        if (status.startsWith('2')) return content;
-        if (status === '401' && this.#credentials.recover(token).kind === 'replaced') continue;
+        const request = {
+          method,
+          path: `${url.pathname.replace(/\/+$/, '')}${path}?timeout=${Math.min(timeoutMs, MAX_SERVER_TIMEOUT_MS)}ms`,
+          // undici leaves out a header whose value is undefined.
+          headers: {
+            authorization: token && `Bearer ${token}`,
+            'x-quorate-cluster': clusterId ?? undefined,
+            ...headers,
+          },
+          body: body ?? null,
+        };
+        const { status, content } = await exchange.run(
+          connection,
+          request,
+          Math.max(1, deadlineMs - performance.now()),
+        );
+        if (status >= 200 && status < 300) return content;
+        if (status === 401 && this.#credentials.recover(token).kind === 'replaced') continue;
         throw new Error(
           `status ${status}: ${/"detail":"((?:[^"\\]|\\.)*)"/.exec(content)?.[1] ?? content.slice(0, 200)}`,
         );
       } catch (error) {
+        const { isSent } = exchange;
         endpoint.avoidUntilMs = performance.now() + AVOID_MS;
         if (!isSent && !endpoint.wasUnreachable) this.#options.onUnreachable(url.origin, error as Error);
         endpoint.wasUnreachable ||= !isSent;
@@ -176,6 +170,8 @@ export class HttpPool {
           throw new Error(`${method} ${url.origin}${path}: ${(error as Error).message}`);
       } finally {
         endpoint.inFlight--;
+        // A client whose connection has closed opens another for its next request.
+        if (!connection.destroyed) idle.push(connection);
       }
       if (attempts >= this.#endpoints.length) await sleep(RECONNECT_DELAY_MS);
     }
@@ -183,7 +179,7 @@ export class HttpPool {
 
   /** Closes the connections. No request may be in flight. */
   close(): void {
-    for (const connection of this.#endpoints.flatMap(({ idle }) => idle)) connection.close();
+    for (const connection of this.#endpoints.flatMap(({ idle }) => idle)) void connection.destroy();
   }
 
   /**

@@ -75,7 +75,7 @@ export class Workload {
     const path = `/v1/kv/${this.#key(this.#accounts + this.#below(keys - this.#accounts))}`;
     const isWrite = draw < mix.transfers + mix.writes;
     await pool.send(
-      isWrite ? { method: 'PUT', path, headers: 'If-Match: *\r\n', body: this.#value() } : { method: 'GET', path },
+      isWrite ? { method: 'PUT', path, headers: { 'if-match': '*' }, body: this.#value() } : { method: 'GET', path },
     );
   }
 

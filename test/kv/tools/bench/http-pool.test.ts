@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { text } from 'node:stream/consumers';
 import { expect, it, onTestFinished } from 'vitest';
 import { HttpPool } from '../../../../src/kv/tools/bench/http-pool.js';
 
@@ -60,6 +61,19 @@ it('continues with a new token, and fails if there is none', async () => {
   expect(await pool.send(GET)).toBe('ok');
   valid = 'another';
   await expect(pool.send(GET)).rejects.toThrow('status 401');
+});
+
+it("sends the body and headers below the endpoint's path, and omits a missing token and cluster ID", async () => {
+  const url = await serve(async (request, response) =>
+    response.end(JSON.stringify([request.url, request.headers, await text(request)])),
+  );
+  const { pool } = poolOf([`${url}/proxy/`]);
+  const reply = await pool.send({ method: 'PUT', path: '/v1/kv/a', headers: { 'if-match': '*' }, body: 'value' });
+  expect(JSON.parse(reply)).toEqual([
+    '/proxy/v1/kv/a?timeout=60000ms',
+    { host: new URL(url).host, connection: 'keep-alive', 'if-match': '*', 'content-length': '5' },
+    'value',
+  ]);
 });
 
 it('fails at the timeout', async () => {
