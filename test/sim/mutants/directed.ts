@@ -125,7 +125,7 @@ export const DIRECTED_MUTANTS: readonly TestedMutant[] = [
     file: 'src/kv/cluster/membership/transfer-leaderships.ts',
     find: 'health.reportedProblemsOf(self)',
     replace: 'health.problemsOf(self)',
-    test: ['test/integration/peers/slow-nodes.slow.test.ts', 'gives way until it has recovered'],
+    test: ['test/integration/peers/slow-nodes.slow.test.ts', 'gives way to the only fast member'],
   },
   {
     name: 'slow-leader-returns',
@@ -133,7 +133,7 @@ export const DIRECTED_MUTANTS: readonly TestedMutant[] = [
     file: 'src/kv/cluster/peers/node-health.ts',
     find: 'this.reportedProblemsOf(id)',
     replace: 'this.problemsOf(id)',
-    test: ['test/integration/peers/slow-nodes.slow.test.ts', 'gives way until it has recovered'],
+    test: ['test/integration/peers/slow-nodes.slow.test.ts', 'gives way to the only fast member'],
   },
   {
     name: 'slow-by-fixed-limit',
