@@ -32,7 +32,7 @@ interface Connection {
 }
 
 export interface NetworkFaults {
-  /** One-way latency. Each link gets a mean within this range, with jitter around it. */
+  /** One-way latency. Each link gets a mean within this range, with jitter around it unless the bounds are equal. */
   readonly delayMinMs: number;
   readonly delayMaxMs: number;
   /** Probability that a frame is dropped. */
@@ -340,6 +340,7 @@ export class SimNetwork {
   delayOfMs({ from, to, random, share }: Readonly<Direction>): number {
     const { delayMinMs, delayMaxMs } = this.#faults;
     const addedMs = (this.interfaceDelayMs.get(from) ?? 0) + (this.interfaceDelayMs.get(to) ?? 0);
+    if (delayMinMs === delayMaxMs) return addedMs + delayMinMs;
     return addedMs + (delayMinMs + share * (delayMaxMs - delayMinMs)) * (0.5 + random.next());
   }
 

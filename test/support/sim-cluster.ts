@@ -44,6 +44,12 @@ const RAFT: RaftSettings = {
 /** As in the node's supervisor. */
 const REOPEN_MS = 1_000;
 const WAIT_MS = 60_000;
+/** A scripted test has constant latencies unless it sets others, so that the seed does not change the order of its events. */
+const CONSTANT = {
+  network: { delayMinMs: 0.55, delayMaxMs: 0.55 },
+  http: { delayMinMs: 0.5, delayMaxMs: 0.5 },
+  log: { syncLatencyMinMs: 1.15, syncLatencyMaxMs: 1.15 },
+} as const;
 
 class Machine extends SimMachine {
   /** Seed addresses to join through, or null for an initial member. */
@@ -71,6 +77,7 @@ export class SimCluster {
   /** The size of log segments, used from the next start. */
   segmentBytes = SEGMENT_BYTES;
   readonly #auth: AuthSettings | undefined;
+  readonly #isScripted: boolean;
   #starts = 0;
 
   constructor(options: {
@@ -78,7 +85,7 @@ export class SimCluster {
     readonly shards: number;
     /** `SEED_OFFSET` is added, so a test must pass with any seed. Default: 1. */
     readonly seed?: number;
-    /** Replaces `seed` and is used without the offset. For the simulator, whose runs are replayed by their seed alone. */
+    /** For the simulator, whose runs are replayed by their seed alone: replaces `seed` and the offset, and varies latencies. */
     readonly exactSeed?: number;
     /** Lets several clusters share simulated time. */
     readonly scheduler?: SimScheduler;
@@ -102,6 +109,11 @@ export class SimCluster {
       replicas: options.replicas === undefined ? Math.min(3, options.nodes) : options.replicas,
     };
     this.http = new SimHttp(this.scheduler, this.machines, this.random);
+    this.#isScripted = options.exactSeed === undefined;
+    if (this.#isScripted) {
+      this.network.setFaults(CONSTANT.network);
+      Object.assign(this.http.faults, CONSTANT.http);
+    }
     for (const id of ids) this.add(id, null, options.level);
   }
 
@@ -122,11 +134,16 @@ export class SimCluster {
     return this.start(id);
   }
 
-  /** Starts a cluster and waits until every group has a leader and every node is ready. */
+  /** Starts a cluster and waits until every group has a leader, and every node is ready and connected to the others. */
   static async healthy(options: ConstructorParameters<typeof SimCluster>[0]): Promise<SimCluster> {
     const cluster = new SimCluster(options);
     for (const id of cluster.machines.keys()) await cluster.start(id);
     await cluster.untilHealthy();
+    const machines = [...cluster.machines.values()];
+    await cluster.until(
+      () => machines.every((from) => machines.every((to) => from === to || from.transport!.isUp(to.id))),
+      'all connections',
+    );
     return cluster;
   }
 
@@ -175,7 +192,13 @@ export class SimCluster {
     };
     return machine.boot({
       clock,
-      log: new SimLog({ disk: machine.disk, clock, random: random.fork('log'), segmentBytes: this.segmentBytes }),
+      log: new SimLog({
+        disk: machine.disk,
+        clock,
+        random: random.fork('log'),
+        segmentBytes: this.segmentBytes,
+        ...(this.#isScripted && CONSTANT.log),
+      }),
       random,
       setup: {
         // Copied, because a test may change it before starting the next node.

@@ -22,6 +22,7 @@ type HttpHost = Pick<SimMachine, 'node' | 'clock' | 'onCrash'>;
 export interface HttpFaults {
   /** Probability that a request or a response is dropped. */
   loss: number;
+  delayMinMs: number;
   delayMaxMs: number;
   /** Probability that a request arrives seconds late, possibly after its client has timed out. */
   late: number;
@@ -50,7 +51,7 @@ export class SimHttp {
   readonly #scheduler: SimScheduler;
   readonly #nodes: ReadonlyMap<string, HttpHost>;
   readonly #random: SeededRandom;
-  readonly faults: HttpFaults = { loss: 0, delayMaxMs: 1, late: 0 };
+  readonly faults: HttpFaults = { loss: 0, delayMinMs: 0.05, delayMaxMs: 1, late: 0 };
   readonly #lateness: SeededRandom;
   #brokenUntilMs = 0;
   #onSent: SentListener = () => {};
@@ -182,7 +183,7 @@ export class SimHttp {
   }
 
   #delay(): number {
-    return this.#random.between(0.05, this.faults.delayMaxMs);
+    return this.#random.between(this.faults.delayMinMs, this.faults.delayMaxMs);
   }
 
   #lost(): boolean {
