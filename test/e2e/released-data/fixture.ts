@@ -56,6 +56,8 @@ export interface Facts extends Record<Phase, PhaseFacts> {
   readonly plan: string;
   /** The cluster whose backup this one restored before its first write. Absent below feature level 4. */
   readonly ancestor?: string;
+  /** Absent below feature level 5. */
+  readonly hasLevel5?: boolean;
 }
 
 export interface FixtureCluster {
@@ -123,6 +125,33 @@ export function writeToHeldLock(client: QuorateClient, phase: Phase): Promise<un
   for (const key of spreadKeys(phase)) txn.incr(key);
   const writes = [client.put(lock, 'broken'), client.delete(lock), txn.commit()];
   return Promise.all(writes.map((write) => write.then(() => 'written').catch(({ code }) => code)));
+}
+
+export const MAX_LATENCY_MS = 80;
+export const logName = (phase: Phase): string => `{${phase}-log}`;
+/** So large that a change of another field of its hash is logged as a splice. */
+export const LARGE_FIELD = 'field'.repeat(200);
+
+/** The writes of feature level 5 that have idempotency keys. Returns their results, which a repetition must not change. */
+export async function writeLevel5Once(client: QuorateClient, phase: Phase) {
+  const once = (name: string) => ({ idempotencyKey: `${phase}-${name}` });
+  const takeQuota = (name: string) =>
+    client.incr(`${phase}-quota`, 1, { max: 1, ...once(name) }).then(
+      ({ value }) => value,
+      ({ code }) => code,
+    );
+  const claim = (name: string) =>
+    client
+      .txn()
+      .ifEmpty({ prefix: `${phase}-claims/` })
+      .put(`${phase}-claims/${name}`, name)
+      .append(logName(phase), name)
+      .commit(once(`claim-${name}`));
+  return {
+    position: (await client.log(logName(phase)).append('alone', once('append'))).position,
+    quota: [await takeQuota('granted'), await takeQuota('refused')],
+    claims: [(await claim('first')).succeeded, (await claim('second')).succeeded],
+  };
 }
 
 export const orderKeys = (phase: Phase): string[] => keysNamed(`${phase}-orders/`, 20);

@@ -16,8 +16,10 @@ import {
   DRAINED,
   type Facts,
   FIXTURES,
+  LARGE_FIELD,
   type Level2Facts,
   type Level4Facts,
+  MAX_LATENCY_MS,
   type Phase,
   type PhaseFacts,
   placeOrders,
@@ -25,6 +27,7 @@ import {
   startFixtureCluster,
   WEIGHT,
   wideKeys,
+  writeLevel5Once,
   writeOnce,
   writeToHeldLock,
 } from './fixture.js';
@@ -91,6 +94,7 @@ async function writeLevel4(phase: Phase): Promise<Level4Facts> {
   const shards = (await admin.map()).shards.length;
   const slowCopy = { method: 'copy', maxRateBytes: 1_024 } as const;
   const cancelled = (await admin.reshard({ shards: shards + 1, weights: { s1: WEIGHT }, ...slowCopy })).id!;
+  await admin.setPlanSpeed(cancelled, { maxLatencyMs: MAX_LATENCY_MS, maxRateBytes: 2_048 });
   await admin.planAction(cancelled, 'cancel');
   await whenPlan(cancelled, 'cancelled');
   await until('the empty shard to be removed', 10_000, async () => (await admin.map()).shards.length === shards);
@@ -101,6 +105,16 @@ async function writeLevel4(phase: Phase): Promise<Level4Facts> {
   // None of three nodes can be drained, so this only puts the command into the log. `addAndDrain` cancels a real drain.
   await admin.cancelDrain('n2');
   return { cancelled, undo, tagCursor };
+}
+
+async function writeLevel5(phase: Phase): Promise<void> {
+  await writeLevel5Once(client, phase);
+  await client.transact(async (tx) =>
+    tx.put(`${phase}-claimed`, String(await tx.count({ prefix: `${phase}-claims/` }))),
+  );
+  await redis(`HSET ${phase}:spliced large ${LARGE_FIELD} small 1`);
+  await redis(`HINCRBY ${phase}:spliced small 1`);
+  await client.admin.changeSettings({ auditWrites: [`${phase}-audited/`] });
 }
 
 async function addAndDrain(id: string, ...flags: string[]): Promise<void> {
@@ -145,6 +159,7 @@ async function writeEveryKind(phase: Phase): Promise<PhaseFacts> {
   await client.admin.revokeToken(revoked.id);
   const receipt = await writeLevel3(phase);
   const level4 = await writeLevel4(phase);
+  await writeLevel5(phase);
   const level2 = await writeLevel2(phase, lease);
   const tokens = { lockToken, token, revokedToken: revoked.token };
   return { cursor, textRevision: text.revision, lease, ...tokens, level2, receipt, level4 };
@@ -163,7 +178,8 @@ try {
   await addAndDrain(DRAINED.reusable);
   await addAndDrain(DRAINED.permanent, '--permanent');
   const applied = await writeEveryKind('applied');
-  const plan = (await client.admin.reshard({ shards: 3 })).id!;
+  const { layout } = await client.admin.reshard({ shards: 3, dryRun: true });
+  const plan = (await client.admin.reshard({ shards: 3, ifLayout: layout, maxLatencyMs: MAX_LATENCY_MS })).id!;
   await whenPlan(plan, 'done');
 
   for (const node of cluster.nodes) await cluster.kill(node, 'SIGTERM');
@@ -187,7 +203,7 @@ try {
   const flags = '--exclude=reserve --exclude=LOG --exclude=LOG.old --owner=0 --group=0 --numeric-owner --sort=name';
   for (const { id, dataDir } of cluster.nodes)
     execFileSync('tar', [...flags.split(' '), '-czf', join(OUT, `${id}.tar.gz`), '-C', dataDir, '.']);
-  const facts: Facts = { stoppedMs: Date.now(), clusterId, plan, ancestor, applied, logged };
+  const facts: Facts = { stoppedMs: Date.now(), clusterId, plan, ancestor, hasLevel5: true, applied, logged };
   writeFileSync(join(OUT, 'facts.json'), `${JSON.stringify(facts, null, 2)}\n`);
 } catch (error) {
   rmSync(OUT, { recursive: true, force: true });

@@ -14,6 +14,9 @@ import {
   type Facts,
   FIXTURES,
   type FixtureCluster,
+  LARGE_FIELD,
+  logName,
+  MAX_LATENCY_MS,
   orderKeys,
   PHASES,
   type Phase,
@@ -24,6 +27,7 @@ import {
   startFixtureCluster,
   WEIGHT,
   wideKeys,
+  writeLevel5Once,
   writeOnce,
   writeToHeldLock,
 } from './fixture.js';
@@ -129,6 +133,28 @@ async function expectLevel4Phase({ client }: FixtureCluster, phase: Phase, { lev
   }
 }
 
+async function expectLevel5Replayed({ client }: FixtureCluster, phase: Phase): Promise<void> {
+  expect(await writeLevel5Once(client, phase)).toEqual({
+    position: '1',
+    quota: [1n, 'out_of_range'],
+    claims: [true, false],
+  });
+}
+
+/** Checks the data of feature level 5, and that the phase's log continues after its last entry. */
+async function expectLevel5Phase({ client, redis }: FixtureCluster, phase: Phase): Promise<void> {
+  const log = client.log(logName(phase));
+  expect(await log.append('new')).toMatchObject({ position: '3' });
+  const entries: string[] = [];
+  for await (const { value } of log.read()) entries.push(String(value));
+  expect(entries).toEqual(['alone', 'first', 'new']);
+  for (const key of [`${phase}-quota`, `${phase}-claimed`]) expect((await client.getJson(key))?.value).toBe(1);
+  expect(await redis(`HMGET ${phase}:spliced large small`)).toEqual([[LARGE_FIELD, '2']]);
+}
+
+const expectAudited = async ({ client }: FixtureCluster, phase: Phase): Promise<void> =>
+  expect(await client.admin.settings()).toMatchObject({ audit_writes: [`${phase}-audited/`] });
+
 /** Undoes an undo. That restores the weight of s1 only if the stored plan still has the layout from before it. */
 async function expectUndoable({ client: { admin } }: FixtureCluster, undo: string): Promise<void> {
   const weight = async () => (await admin.map()).shards[0]!.weight;
@@ -202,7 +228,13 @@ describe.each(NAMES)('%s', (name) => {
       await expectReplayed(started, phase, facts[phase]);
       await expectPhase(started, phase, facts[phase]);
       await expectWritable(started, phase, facts[phase]);
+      if (!facts.hasLevel5) continue;
+      await expectLevel5Replayed(started, phase);
+      await expectLevel5Phase(started, phase);
+      for (const plan of [facts.plan, facts[phase].level4!.cancelled])
+        expect(await client.admin.planStatus(plan)).toMatchObject({ max_latency_ms: MAX_LATENCY_MS });
     }
+    if (facts.hasLevel5) await expectAudited(started, 'logged');
 
     if (facts.ancestor) await expectAncestors(started, [facts.ancestor]);
     if (facts.logged.level4) await expectUndoable(started, facts.logged.level4.undo);
@@ -253,6 +285,7 @@ describe.each(NAMES)('%s', (name) => {
     for (const written of PHASES.slice(0, PHASES.indexOf(phase) + 1)) {
       await expectPhase(started, written, facts[written]);
       await expectWritable(started, written, facts[written]);
+      if (facts.hasLevel5) await expectLevel5Phase(started, written);
     }
   });
 
@@ -280,6 +313,10 @@ describe.each(NAMES)('%s', (name) => {
       await expectReplayed(started, phase, facts[phase]);
       await expectPhase(started, phase, facts[phase]);
       await expectWritable(started, phase, facts[phase]);
+      if (!facts.hasLevel5) continue;
+      await expectLevel5Replayed(started, phase);
+      await expectLevel5Phase(started, phase);
     }
+    if (facts.hasLevel5) await expectAudited(started, 'logged');
   });
 });
