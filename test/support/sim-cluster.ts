@@ -291,6 +291,14 @@ export class SimCluster {
     return leading[0]?.id ?? null;
   }
 
+  /** Transfers the group's leadership to `id`, and waits until it leads. The shard's preferred leader may take it back. */
+  async chooseLeader(group: number, id: string): Promise<void> {
+    await this.until(() => this.leaderOf(group) !== null, 'a leader');
+    const leader = this.leaderOf(group)!;
+    if (leader !== id) this.machine(leader).clock!.run(() => this.replica(leader, group).transferLeader(id));
+    await this.until(() => this.leaderOf(group) === id, `${id} to lead group ${group}`);
+  }
+
   replica(id: string, group: number): Replica {
     return this.node(id).host.get(group)!;
   }

@@ -12,13 +12,13 @@ import { SimCluster } from '../../support/sim-cluster.js';
 import { recordsOf } from '../../support/sim-follow.js';
 import { setUp } from './follow-helpers.js';
 
-/** Returns four points, in each of which the key `k` has the point's number. */
+/** Returns four points, in each of which the key `k` has the point's number. Its TTL makes the files of each seed differ. */
 async function writeChain(secret: Buffer | null, seed = 1) {
   const backup = await setUp(await SimCluster.healthy({ nodes: 3, shards: 2, seed }), new MemoryTarget(), secret);
   const chain: StoredPoint[] = [];
   backup.follow();
   for (let i = 0; i < 4; i++) {
-    await backup.cluster.settle(backup.client.put('k', `${i}`, { ttlMs: 3_600_000 }));
+    await backup.cluster.settle(backup.client.put('k', `${i}`, { ttlMs: seed * 3_600_000 }));
     chain.push(await backup.next());
   }
   const { files } = backup.storage;

@@ -254,6 +254,8 @@ it('reads promptly through every node while a former leader is frozen', async ()
   // This makes every node cache the leader.
   for (const id of ids) await cluster.put(id, keys[0]!, '0');
   const [former, next] = cluster.node('n1').maps.membersOf(1) as [string, string];
+  // The transfer changes the shard map, which the nodes could not fetch from a frozen controller.
+  await cluster.chooseLeader(0, next);
   await cluster.settle(new TappedClient(cluster).client.admin.transferLeader('s1', next));
   cluster.isolate(former);
   const clients = ids

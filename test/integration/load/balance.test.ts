@@ -60,7 +60,8 @@ describe('hot slots and keys', () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
     const stock = keyOn(cluster, 3, 'stock');
     const orders = Array.from({ length: 12 }, (_, i) => keyOn(cluster, 1 + (i % 2), `order-${i}-`));
-    // A single burst takes so few shared commits that they need not overlap.
+    // The commits of s2 hold the lock for several of s1's round trips. Equally fast shards can take turns without waiting.
+    cluster.network.interfaceDelayMs.set(cluster.leaderOf(2)!, 10);
     const keepOrdering = async (order: string): Promise<void> => {
       for (let i = 0; i < 10; i++) await send(cluster, transfer(order, stock));
     };
