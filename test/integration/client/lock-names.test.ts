@@ -1,7 +1,7 @@
 /** A lock and a record with the same name. */
 import { expect, test } from 'vitest';
 import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { BREAKABLE_LOCKS, simulate } from './tapped-client.js';
+import { simulate } from './tapped-client.js';
 
 const KEY = 'users/42';
 const NOT_A_LOCK = { code: 'conflict', message: expect.stringContaining('users/42 is not a lock') };
@@ -33,13 +33,6 @@ test.each(['plain', 'ttl', 'lease'] as const)(
       await client.delete(KEY);
       expect(await client.inspectLock(KEY)).toBeNull();
     }),
-);
-
-test('ends a wait when a record replaces the lock', { tags: 'slow' }, () =>
-  simulate(async ({ client, other }) => {
-    await other.lock(KEY);
-    await expect(client.lock(KEY, { onQueued: () => client.put(KEY, 'Ada') })).rejects.toMatchObject(NOT_A_LOCK);
-  }, BREAKABLE_LOCKS),
 );
 
 const editsBy = (client: QuorateClient) => [

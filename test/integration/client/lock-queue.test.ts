@@ -9,7 +9,7 @@ import {
   OutcomeUnknown,
   type QuorateClient,
 } from '../../../src/kv/client/index.js';
-import { BREAKABLE_LOCKS, simulate, TappedClient } from './tapped-client.js';
+import { breakLock, simulate, TappedClient } from './tapped-client.js';
 
 const isAcquire = ({ method, url }: HttpRequest) => method === 'POST' && url.includes('/v1/locks/');
 const isPoll = ({ url }: HttpRequest) => url.includes('wait=');
@@ -60,9 +60,17 @@ test('serves waiters in order, with as many requests per handover for 150 as for
 
 test('takes four requests without contention, and leaves no lease behind', () =>
   simulate(async ({ client, other, tap }) => {
+    const responses: Promise<unknown>[] = [];
+    tap.intercept = (_, forward) => {
+      const response = forward();
+      responses.push(response);
+      return response;
+    };
     const value = await client.withLock('/odd//name', (lock) => lock.value, { holder: 'é "\n' });
     client.close();
     expect(tap.sent.map(({ method }) => method)).toEqual(['POST', 'POST', 'DELETE', 'DELETE']);
+    // The caller does not wait for the revocation.
+    await Promise.all(responses);
     expect(await other.inspectLease(JSON.parse(value).id)).toBeNull();
     expect(await other.inspectLock('/odd//name')).toBeNull();
   }));
@@ -168,8 +176,8 @@ test('has left the queue when it rejects, so that the client can be closed', { t
 test('does not count a broken lock as held when a delayed request has acquired it again', () =>
   simulate(async ({ cluster, client, tap }) => {
     const lock = await client.lock('l');
-    await client.delete('l');
+    await breakLock(cluster, lock);
     await cluster.http.send(tap.sent.find(isAcquire)!);
     expect(`${(await client.get('l'))?.value}`).toBe(lock.value);
     expect((await client.txn().ifHeld(lock).put('data', '').commit()).succeeded).toBe(false);
-  }, BREAKABLE_LOCKS));
+  }));

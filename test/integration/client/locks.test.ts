@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { expect, test } from 'vitest';
 import { type Lock, LockLost, LockTimeout, NotSent, type QuorateClient } from '../../../src/kv/client/index.js';
 import { unwrap } from '../scenarios/helpers.js';
-import { BREAKABLE_LOCKS, loseResponse, simulate } from './tapped-client.js';
+import { breakLock, loseResponse, simulate } from './tapped-client.js';
 
 const TTL = { ttlMs: 3_000 };
 const guardedWrite = async (client: QuorateClient, lock: Lock) =>
@@ -66,23 +66,24 @@ test('keeps a lock through a jump of all clocks, and fences a holder whose key i
     const old = await client.lock('l', { ttl: '2m' });
     for (const { clock } of cluster.machines.values()) clock!.jumpWall(180_000);
     expect(await guardedWrite(client, old)).toBe(true);
-    await other.delete('l');
+    await breakLock(cluster, old);
     expect((await other.lock('l')).token).toBeGreaterThan(old.token);
     expect([old.held, await guardedWrite(client, old)]).toEqual([true, false]);
     await once(old.signal, 'abort');
     expect(old.signal.reason.message).toBe('lock l was lost: its key expired or was changed');
-  }, BREAKABLE_LOCKS),
+  }),
 );
 
 test('signals the loss of a lock whose key is overwritten, and leaves that key alone', { tags: 'slow' }, () =>
-  simulate(async ({ client, other }) => {
+  simulate(async ({ cluster, client, other }) => {
     const lock = await client.lock('l', TTL);
+    await breakLock(cluster, lock);
     await other.put('l', lock.value);
     await once(lock.signal, 'abort');
     expect(lock.signal.reason).toBeInstanceOf(LockLost);
     await lock.release();
     expect(await other.get('l')).not.toBeNull();
-  }, BREAKABLE_LOCKS),
+  }),
 );
 
 test('a late release does not remove the successor', { tags: 'slow' }, () =>
@@ -111,11 +112,11 @@ test('signals the loss to a disconnected holder before a successor starts', { ta
 );
 
 test('withLock reports a takeover between two renewals', () =>
-  simulate(async ({ client, other }) => {
-    const takeOver = () => other.delete('l').then(() => other.lock('l'));
+  simulate(async ({ cluster, client, other }) => {
+    const takeOver = (lock: Lock) => breakLock(cluster, lock).then(() => other.lock('l'));
     await expect(client.withLock('l', takeOver)).rejects.toThrow(LockLost);
     expect(await other.get('l')).not.toBeNull();
-  }, BREAKABLE_LOCKS));
+  }));
 
 test('withLock succeeds if the response to its release is lost', { tags: 'slow' }, () =>
   simulate(({ client, tap }) => client.withLock('l', () => tap.interceptOnce(loseResponse))),

@@ -1,11 +1,13 @@
 /** The production client on a simulated cluster, with its own clock and with requests that a test can intercept. */
+
+import { expect } from 'vitest';
 import {
   type HttpRequest,
   type HttpResponse,
+  type Lock,
   QuorateClient,
   type QuorateClientOptions,
 } from '../../../src/kv/client/index.js';
-import { LEVEL_3 } from '../../../src/shardctrl/index.js';
 import { SimClock } from '../../support/clock.js';
 import { nodeIds, SimCluster } from '../scenarios/helpers.js';
 
@@ -56,8 +58,12 @@ interface Scene {
 
 type Shape = Partial<Parameters<typeof SimCluster.healthy>[0]>;
 
-/** A cluster at the last feature level at which a write to a lock's key breaks the lock. */
-export const BREAKABLE_LOCKS: Shape = { level: LEVEL_3 };
+/** Releases a lock in the name of its lease, as another process could. The holder is not told. */
+export async function breakLock(cluster: SimCluster, { key, value, token }: Lock): Promise<void> {
+  const url = `http://n1/v1/locks/${encodeURIComponent(`${key}`)}?lease=${JSON.parse(value).id}&token=${token}`;
+  const { body } = await cluster.http.send({ method: 'DELETE', url, headers: {}, timeoutMs: 5_000 });
+  expect(JSON.parse(`${body}`)).toEqual({ released: true });
+}
 
 /** Runs `play` on three nodes and two shards while simulated time advances. */
 export async function simulate(play: (scene: Scene) => Promise<void>, shape: Shape = {}): Promise<void> {
