@@ -110,7 +110,7 @@ export class HeldLock implements Lock {
 
   /**
    * Notices a lock that is lost while its lease lives on, which renewals do not reveal. Another process may release it in
-   * the lease's name, and below feature level 4 any write to its key breaks it.
+   * the lease's name.
    */
   async #keepChecking(client: KeyClient): Promise<void> {
     const lease = this.#lease;

@@ -1,7 +1,7 @@
 /**
  * Keeps locks and data apart. A lock is stored in the key with its name, and the server treats any key of that name as
- * a held lock. A waiter would therefore wait for a record forever. The server rejects writes to a held lock, but only from
- * feature level 4 on, and only after the function of an `update` has taken the lock's value for a record.
+ * a held lock. A waiter would therefore wait for a record forever. The server rejects writes to a held lock, but only
+ * after the function of an `update` has taken the lock's value for a record.
  */
 import { lockHolderOf, writeToHeldLock } from '../../api/data/leases.js';
 import type { OpName } from '../../api/index.js';
@@ -13,7 +13,7 @@ interface Stored {
   readonly lease?: string;
 }
 
-/** A delete is left to the server: it breaks the lock below feature level 4, and is rejected from then on. */
+/** A delete is left to the server: unlike a write, it cannot be the result of taking the lock for a record. */
 const ALLOWED_ON_LOCK: Record<OpName, boolean> = {
   get: true,
   put: false,

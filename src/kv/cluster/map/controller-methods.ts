@@ -48,7 +48,7 @@ export interface PlanReport {
   readonly history: readonly PlanSummary[];
   /** Absent if there has been no plan. */
   readonly latest?: PlanId | undefined;
-  /** What a reshard distributes evenly by default. Only in a report with the history, and not from release 0.5.0. */
+  /** What a reshard distributes evenly by default. Only in a report with the history. */
   readonly shareBy?: ShareBy | undefined;
 }
 
@@ -62,8 +62,7 @@ export interface ProposeResponse {
   readonly report: PlanReport | null;
 }
 
-/** Release 0.5.0 sends no `id`. */
-export type PlanShards = Pick<PlanState, 'status' | 'newShards' | 'retiring'> & { readonly id?: PlanId };
+export type PlanShards = Pick<PlanState, 'id' | 'status' | 'newShards' | 'retiring'>;
 
 export interface ReceiptsResponse {
   /** Null if there is no such plan. */

@@ -27,8 +27,6 @@ const FILES_TIMEOUT_MS = 400;
 const KEY_OVERHEAD_BYTES = 64;
 
 const diskUse = z.object({
-  /** Unused, but release 0.5.0 requires it. Optional here, so that the next release can stop sending it. */
-  freeBytes: z.number().optional(),
   /** What can be written before the disk is nearly full. */
   spareBytes: z.number(),
   /** `copyBytes` estimates the size of a new copy, which has no garbage. */
@@ -56,7 +54,6 @@ export class DiskUse {
       const cleanupBytes = replicas.reduce((sum, replica) => sum + (replica.cleanupBytes ?? 0), 0);
       const space = diskSpace();
       return {
-        freeBytes: space.freeBytes,
         spareBytes: Math.min(limitBytes, spareBytes(space) - cleanupBytes),
         replicas,
       };

@@ -155,7 +155,7 @@ function* dataFindings({ map, diverged, verification }: Observation, { diskSpace
 
 /** A paused plan changes nothing, so it is no reason to delay a restart. It is easily forgotten, however. */
 function* planFindings({ plan, resharding }: Observation) {
-  const name = plan?.id === undefined ? 'a plan' : `plan ${plan.id}`;
+  const name = plan === null ? 'a plan' : `plan ${plan.id}`;
   if (plan?.status === 'paused') {
     const effect = 'no other plan, automatic split or upgrade can proceed';
     yield findingOf(
