@@ -52,8 +52,8 @@ async function expectStableLeaders(): Promise<void> {
 describe('a slow leader', () => {
   it.each([
     ['disk', 50, 1, 'a disk sync'],
-    ['disk', 400, 1, 'a disk sync'],
-    ['disk', 400, 8, 'a disk sync'],
+    ['disk', 350, 1, 'a disk sync'],
+    ['disk', 350, 8, 'a disk sync'],
     ['disk', 800, 1, 'a disk sync'],
     ['cpu', 100, 1, 'waiting for the CPU'],
     ['cpu', 300, 8, 'waiting for the CPU'],
@@ -70,6 +70,7 @@ describe('a slow leader', () => {
     expect(latenciesMs.sort((a, b) => a - b)[latenciesMs.length >> 1]).toBeLessThan(10);
     expect((await status(follower)).health).toMatch(RegExp(`${leader} is degraded: .*slower than its peers .${text}`));
     // At 800 ms, a write that waits for the previous sync takes over a second, which is also `disk_slow`.
+    // Waits are measured in steps of 250 ms, so only two syncs that take less than 750 ms together never count as a second.
     expect(cluster.node(leader).admin.readiness().ready).toBe(ms < 800);
     recover();
     await cluster.until(() => cluster.leaderOf(1) === leader, 'the leadership to return', 25_000);
