@@ -41,14 +41,20 @@ export const ERROR_FIELDS: LoggerOptions = {
 export function createStdoutLogger(node: string, level: string): NodeLogger {
   const destination = pino.destination({
     sync: true,
-    // `periodicFlush` has no effect without a minimum length.
+    // `flush` has no effect without a minimum length.
     minLength: 1,
     maxLength: MAX_BUFFERED_BYTES,
-    periodicFlush: RETRY_MS,
     // Retrying would block the event loop.
     retryEAGAIN: () => false,
   });
-  destination.on('error', () => undefined);
+  // Only a failed write starts the timer. A periodic flush would keep waking an idle node.
+  let retry: NodeJS.Timeout | null = null;
+  destination.on('error', () => {
+    retry ??= setTimeout(() => {
+      retry = null;
+      destination.flush();
+    }, RETRY_MS).unref();
+  });
   let dropped = 0;
   destination.on('drop', () => dropped++);
   destination.on('drain', () => {
