@@ -101,7 +101,8 @@ describe('a joining node', () => {
     await fill(cluster, 'n1');
     cluster.kill('n1');
     await cluster.until(() => cluster.leaderOf(0) !== null, 'another leader');
-    for (const id of ['n4', 'n5']) {
+    // Once n1 counts as down, a drain needs three other nodes to remain.
+    for (const id of ['n4', 'n5', 'n6']) {
       await cluster.join(id, ['n2', 'n3']);
       await joined(cluster, id);
     }

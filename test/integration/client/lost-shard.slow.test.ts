@@ -203,6 +203,8 @@ it('does not wait for the frozen members of a lost shard', async () => {
   const frozen: string[] = [];
   const client = clientWithFrozen(cluster, frozen);
   await cluster.settle(client.get(first));
+  // The client fetches its map in the background, possibly from a victim.
+  await pass(1_000);
   lose();
   frozen.push(...victims);
   await pass(12_000);
