@@ -28,7 +28,7 @@ it('logs every write of a burst at the log level silent, with its key as text', 
 
 it('keeps a burst of lines for a reader that has stalled, and counts those that it must drop', async () => {
   const program = `
-    import { createStdoutLogger } from ${JSON.stringify(join(import.meta.dirname, '../../src/kv/telemetry/logger.ts'))};
+    import { createStdoutLogger } from ${JSON.stringify(join(import.meta.dirname, '../../src/kv/telemetry/stdout-logger.ts'))};
     // Makes the pipe non-blocking, as any use of process.stdout does.
     process.stdout;
     const log = createStdoutLogger('n1', 'info');

@@ -1,0 +1,45 @@
+/** The default logger of a node. */
+import { pino } from 'pino';
+import { escapeControls } from '../api/text/terminal.js';
+import { ERROR_FIELDS, type NodeLogger, withInfoLevel } from './logger.js';
+
+/** One request can cause 10,000 audit records at once, which is faster than the reader of a pipe takes them. */
+const MAX_BUFFERED_BYTES = 16 * 1024 * 1024;
+const RETRY_MS = 100;
+
+/**
+ * Writes JSON lines to stdout. If the disk is full or the reader stalls, it buffers up to 16 MiB and drops the rest,
+ * which it reports once the output works again. With pino's defaults, the process would block or exit instead.
+ */
+export function createStdoutLogger(node: string, level: string): NodeLogger {
+  const destination = pino.destination({
+    sync: true,
+    // `flush` has no effect without a minimum length.
+    minLength: 1,
+    maxLength: MAX_BUFFERED_BYTES,
+    // Retrying would block the event loop.
+    retryEAGAIN: () => false,
+  });
+  // Only a failed write starts the timer. A periodic flush would keep waking an idle node.
+  let isRetryPending = false;
+  destination.on('error', () => {
+    if (isRetryPending) return;
+    isRetryPending = true;
+    setTimeout(() => {
+      isRetryPending = false;
+      destination.flush();
+    }, RETRY_MS).unref();
+  });
+  let dropped = 0;
+  destination.on('drop', () => dropped++);
+  destination.on('drain', () => {
+    const count = dropped;
+    dropped = 0;
+    if (count > 0) withInfoLevel(log, { evenIfSilent: true }).error({ audit: true, count }, 'log lines dropped');
+  });
+  // Lines quote what clients have sent, and JSON leaves some control characters unescaped.
+  const write = (line: string): void => void destination.write(escapeControls(line));
+  // Given the destination itself, pino would fsync it after a fatal line, which never returns if the disk has stalled.
+  const log: NodeLogger = pino({ level, base: { node }, ...ERROR_FIELDS }, { write });
+  return log;
+}
