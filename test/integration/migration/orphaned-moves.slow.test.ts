@@ -76,8 +76,13 @@ it.each([
 
 it('thaws slots if the destination commits slowly', async () => {
   const { cluster, from, to, state } = await orphanedFreeze(1);
+  for (const node of from.nodes) cluster.isolate(node, to.nodes);
   for (const node of to.nodes) cluster.kill(node);
   for (const node of to.nodes) await cluster.start(node);
+  // The destination must be idle. A fence that queues behind an election is still pending when the source asks again,
+  // and the second request then gets its result, however short the timeout is.
+  await cluster.until(() => cluster.leaderOf(to.id) !== null, 'a leader of the destination');
+  await cluster.scheduler.runFor(1_000);
   for (const node of to.nodes) cluster.machine(node).log!.setSyncLatency(2_200, 2_200);
   cluster.heal();
   await cluster.until(() => state(from.id) === SlotState.Exporting, 'the thaw');
