@@ -201,8 +201,7 @@ describe('node labels', { tags: 'slow' }, () => {
     const zone = (): string | undefined => mapOf(cluster).nodes.find(({ id }) => id === node)!.labels['zone'];
     await cluster.until(() => zone() === 'b', 'the new label');
     await cluster.scheduler.runFor(10_000);
-    cluster.replica(leader, 0).transferLeader(partitioned);
-    await cluster.until(() => cluster.leaderOf(0) === partitioned, `${partitioned} to lead the controller`);
+    await cluster.chooseLeader(0, partitioned);
     await cluster.scheduler.runFor(5_000);
     expect(zone()).toBe('b');
   });

@@ -141,7 +141,6 @@ it('restores the preferred leader after all clocks are set back', { tags: 'slow'
   await cluster.until(() => cluster.leaderOf(1) === first, 'the preferred leader');
   for (const { clock } of cluster.machines.values()) clock!.jumpWall(-HOUR_MS);
   const other = ['n1', 'n2', 'n3'].find((id) => id !== first)!;
-  cluster.machine(first).clock!.run(() => cluster.replica(first, 1).transferLeader(other));
-  await cluster.until(() => cluster.leaderOf(1) === other, 'another leader');
+  await cluster.chooseLeader(1, other);
   await cluster.until(() => cluster.leaderOf(1) === first, 'the leadership to come back', 180_000);
 });

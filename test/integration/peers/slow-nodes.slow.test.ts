@@ -18,7 +18,7 @@ async function start(nodes = 3, clients = 1) {
   await cluster.untilHealthy();
   await run(16_000);
   const leader = cluster.leaderOf(1)!;
-  cluster.replica(cluster.leaderOf(0)!, 0).transferLeader(leader);
+  await cluster.chooseLeader(0, leader);
   const members = cluster.node(leader).maps.membersOf(1);
   const [follower, other] = members.filter((id) => id !== leader) as [string, string];
   [latenciesMs, failures] = [[], []];

@@ -17,8 +17,7 @@ async function setUp(kilobytes: number) {
     .shards[0]!.members.map(({ node }) => node);
   const [preferred, leader, behind] = members as [string, string, string];
   const write = () => cluster.put(leader, 'key', 'v'.repeat(1_000));
-  cluster.replica(preferred, 1).transferLeader(leader);
-  await cluster.until(() => cluster.leaderOf(1) === leader, 'the transfer');
+  await cluster.chooseLeader(1, leader);
   while (cluster.replica(leader, 1).logBytes < 37_000) await write();
   cluster.kill(behind);
   for (let i = 0; i < kilobytes; i++) await write();
