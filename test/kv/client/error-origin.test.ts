@@ -39,3 +39,15 @@ test('reports why the members have failed, rather than a node outside the cluste
   for (const timeoutMs of [1_000, 2_000, 3_000, 4_000])
     await expect(client.get('k', { timeoutMs })).rejects.toThrow('request to http://a failed: refused');
 });
+
+test.each([true, false])(
+  'quotes the only running node of a cluster that has not formed (failFast: %s)',
+  async (failFast) => {
+    const endpoints = ['http://a', 'http://empty', 'http://b'];
+    const { client } = fixture(({ url }) => (url.startsWith('http://empty') ? NOT_JOINED : new NotSent('refused')), {
+      endpoints,
+      failFast,
+    });
+    await expect(client.get('k')).rejects.toThrow(/refused; this node has not joined \(reported by http:..empty\)$/);
+  },
+);

@@ -89,6 +89,8 @@ interface CallState {
   /** Reported in preference to `lastError`, because a server error explains more than a timeout. */
   lastServerError: Problem | null;
   lastError: Problem | null;
+  /** The last response of a node that belongs to no cluster. While a cluster cannot form, it names the missing nodes. */
+  outsiderError: Problem | null;
   internalErrors: number;
   attempts: number;
   timeouts: number;
@@ -171,6 +173,7 @@ export class RetryingCaller {
       uncertain,
       lastServerError: null,
       lastError: null,
+      outsiderError: null,
       internalErrors: 0,
       attempts: 0,
       timeouts: 0,
@@ -330,6 +333,7 @@ export class RetryingCaller {
     if (state.uncertain !== null || call.bound) throw this.#finalError(call, state, clusterReplaced().problem);
     state.moved = this.#ports.identity.moved;
     state.lastServerError = null;
+    state.outsiderError = null;
     state.unusable = null;
     state.foreign = null;
     state.lost = null;
@@ -379,6 +383,7 @@ export class RetryingCaller {
     const isOutsider = attempt.kind === 'response' && isOutsideCluster(attempt.response);
     const reported = isOutsider ? (state.lastError ?? problem) : problem;
     state.lastError = reported;
+    if (isOutsider) state.outsiderError = problem;
     if (retry === 'never') {
       const replayed = call.safety === 'keyed' && REPLAYED_ERRORS.has(problem.code);
       throw replayed || call.conclusive?.includes(problem.code)
@@ -432,7 +437,9 @@ export class RetryingCaller {
     if (state.uncertain !== null) return this.#outcomeUnknown(call, state, lastError);
     // For a read, 504 just means unavailable.
     const code = lastError.code === 'outcome_unknown' ? 'unavailable' : lastError.code;
-    return new QuorateError({ ...lastError, code });
+    const outsider = lastError.status === 0 ? state.outsiderError : null;
+    const detail = outsider === null ? lastError.detail : `${lastError.detail}; ${outsider.detail}`;
+    return new QuorateError({ ...lastError, code, detail });
   }
 
   #outcomeUnknown(call: Call, state: CallState, lastError: Problem): OutcomeUnknown {
