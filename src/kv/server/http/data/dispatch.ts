@@ -188,5 +188,6 @@ function inputOf({ route, head, input }: Accepted, body: Buffer): Parsed<unknown
   const json = parseJson(body, route.jsonValuesMax);
   const valid = json.ok ? validate(route.body, json.value, 'invalid_body') : json;
   if (valid.ok) return route.parse(head, valid.value);
-  return route.bodyAdvice === undefined ? valid : fail('invalid_body', `${valid.error.detail}; ${route.bodyAdvice}`);
+  const advice = route.bodyAdvice?.(head);
+  return advice === undefined ? valid : fail('invalid_body', `${valid.error.detail}; ${advice}`);
 }

@@ -59,8 +59,8 @@ export interface DataRoute<Input = unknown, Body = unknown> {
   readonly body?: 'value' | z.ZodType<Body>;
   /** The limit on the fields and array elements of a JSON body. Default: `MAX_JSON_VALUES`. */
   readonly jsonValuesMax?: number;
-  /** Appended to the error for an invalid JSON body, if one mistake is likely. */
-  readonly bodyAdvice?: string;
+  /** Returns what to append to the error for an invalid JSON body, if one mistake is likely. */
+  bodyAdvice?(head: RequestHead): string;
   /** The OpenAPI responses other than errors, by status. */
   responses(): Record<number, object>;
   /** The error codes besides those that every route can return. */

@@ -165,8 +165,9 @@ const update = defineRoute({
   },
   headers: WRITE_HEADERS,
   body: z.strictObject({}, 'the body must be empty; op, by, min, max and ttl are query parameters'),
-  // `curl -d` sends a POST unless it is told otherwise.
-  bodyAdvice: 'to store a value, use PUT instead of POST',
+  // `curl -d` sends a POST unless it is told otherwise. With an `op`, the key is a counter that a PUT would overwrite.
+  bodyAdvice: ({ query }) =>
+    query.has('op') ? 'only op=append takes a value' : 'to store a value, use PUT instead of POST',
   responses: () => ({ 200: { ...json('Updated', updated), headers: responseHeaders({ ETag: ETAG.ETag.optional() }) } }),
   errors: [...WRITE_ERRORS, 'key_not_found', 'not_a_number', 'out_of_range', 'upgrade_required'],
   parse: parseUpdate,

@@ -36,6 +36,12 @@ describe('PUT', () => {
     expect(problem['detail']).toContain('use PUT');
   });
 
+  it.each(['apend', 'incr'])('is not suggested for op=%s, since it would overwrite a counter', async (op) => {
+    const response = await api.call('POST', `/v1/kv/orders?op=${op}`, { body: 'paid' });
+    const { detail } = await expectProblem(response, 400, 'invalid_body');
+    expect(detail).toBe(`the body is not JSON; only op=append takes a value`);
+  });
+
   it('returns 201 for a new key and 200 for a replaced one', async () => {
     const created = await api.call('PUT', '/v1/kv/users/42', {
       body: 'one',
