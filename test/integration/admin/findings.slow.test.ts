@@ -85,6 +85,17 @@ it.each(['both ways', 'one way'])('reports a link between two followers that is 
   expect(blocksStop(view)).toBe(true);
 });
 
+it('does not say that a shard serves while its leader has yet to notice the loss of its majority', async () => {
+  const cluster = await started();
+  await cluster.chooseLeader(1, 'n1');
+  cluster.kill('n3');
+  expect((await statusOf(cluster)).health).toContain('s1 is degraded but still serving');
+  cluster.kill('n2');
+  const { health } = await statusOf(cluster);
+  expect(health).toContain('s1 is degraded');
+  expect(health).not.toContain('still serving');
+});
+
 /** Stops the controller's majority, but no shard. */
 async function withoutController(hasToken: boolean): Promise<SimCluster> {
   const cluster = await started({ nodes: 5, auth: authSettings(60_000) });

@@ -12,6 +12,7 @@ import {
   groupName,
   groupOf,
   groupsOf,
+  hasMajority,
   isFormed,
   isNewIncarnation,
   isRecovering,
@@ -245,10 +246,20 @@ function* redundancyFindings(
     const works = (node: NodeId) => replicaState(node, group) === 'ok' && health.problemOf(node, group) === undefined;
     return isFormed(entry) && hasLeader(group) && (!nodesOf(entry).every(works) || (entry.rebuilds?.length ?? 0) > 0);
   };
+  const degraded = map.shards.filter(({ id }) => isDegraded(id));
+  // A leader that has lost its majority can commit nothing, but takes an election timeout to step down.
+  const serves =
+    isOpen &&
+    degraded.every(({ members }) =>
+      hasMajority(
+        members.map(({ node }) => node),
+        responds,
+      ),
+    );
   yield* about(
     'shard_degraded',
-    map.shards.map(({ id }) => id).filter(isDegraded),
-    `is|are degraded${isOpen ? ' but still serving' : ''}`,
+    degraded.map(({ id }) => id),
+    `is|are degraded${serves ? ' but still serving' : ''}`,
   );
   yield* about('controller_degraded', [CONTROLLER_GROUP].filter(isDegraded), 'is degraded');
 
