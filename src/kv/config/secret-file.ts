@@ -32,5 +32,6 @@ export function readTokenFile(file: string): string {
   const lines = readCredentialFile('token', file).split('\n');
   const token = lines.map((line) => line.trim()).find((line) => !/^(?:$|#|sha256:)/.test(line));
   if (token === undefined) throw new Error(`${file} has no token; comments and hashes do not count`);
+  if (/\s/.test(token)) throw new Error(`${file} must have only the token on its line, without spaces`);
   return token;
 }

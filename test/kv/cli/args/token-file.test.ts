@@ -25,6 +25,11 @@ it.each(['', HASH])('names a file without a token: "%s"', (text) => {
   expect(() => tokenIn(file)).toThrow(`${file} has no token`);
 });
 
+it('names a file that holds more than the token, without quoting it', () => {
+  writeFileSync(file, 'Authorization: Bearer secret\n');
+  expect(() => tokenIn(file)).toThrow(new Error(`${file} must have only the token on its line, without spaces`));
+});
+
 it('does not print a token that was given as the path', () => {
   expect(() => tokenIn(`qrt_${'a'.repeat(43)}`)).toThrow('cannot read the token file [token]: ENOENT');
 });

@@ -2,11 +2,16 @@
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { type FindingCode, findingOf } from '../../../../src/kv/api/admin/findings.js';
-import { json, runAgainst } from '../fake-node.js';
+import { json, problem, runAgainst } from '../fake-node.js';
 import { runCli } from '../run-cli.js';
 import { CLUSTER, member } from './cluster-view.js';
 
 describe('status', () => {
+  test('does not refer to itself when the node cannot report', async () => {
+    const { err } = await runAgainst(() => problem(503, 'unavailable', 'no shard map'), ['status', '--timeout=200ms']);
+    expect(err).toMatch(/no shard map.*; check that the other nodes are running, and read their logs\n$/);
+  });
+
   test('shows health, shards and nodes', async () => {
     const { exit, rows, out } = await runAgainst(() => json(200, CLUSTER), ['status']);
     expect(exit).toBe(1);

@@ -10,7 +10,7 @@ import {
 import type { ClusterView, HotView, QuorateClient } from '../../../client/index.js';
 import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseInteger } from '../../args/values.js';
-import { CliError, UsageError } from '../../common/errors.js';
+import { CliError, UsageError, withHints } from '../../common/errors.js';
 import { type Colors, print, printAndFail } from '../../common/output.js';
 import { transferText } from '../../render/cluster.js';
 import { byteText, countText, durationText, hasWeights, plural } from '../../render/format.js';
@@ -180,8 +180,12 @@ export const statusCommand = (yargs: Argv<GlobalOptions>) =>
       }
       if (args.limit !== undefined) throw new UsageError('--limit: requires --hot');
       if (args.sustained) throw new UsageError('--sustained: requires --hot');
-      const status = await withClient(args, async (client) =>
-        args.output === 'table' ? loadNodeStatus(client) : { view: await client.admin.cluster(), stats: null },
+      const status = await withHints(
+        { unavailable: 'check that the other nodes are running, and read their logs' },
+        () =>
+          withClient(args, async (client) =>
+            args.output === 'table' ? loadNodeStatus(client) : { view: await client.admin.cluster(), stats: null },
+          ),
       );
       const { view } = status;
       if (!Object.hasOwn(view, 'findings'))
