@@ -32,6 +32,7 @@ import { PreVoteGranted } from '../invariants/election/pre-vote-granted.js';
 import { RejectedCandidateRestarts } from '../invariants/election/rejected-candidate-restarts.js';
 import { SlowDiskStepDown } from '../invariants/election/slow-disk-step-down.js';
 import { ExpiredKeys } from '../invariants/expiry/expired-keys.js';
+import { MiscountedDowntime } from '../invariants/expiry/miscounted-downtime.js';
 import { TtlNotShortened } from '../invariants/expiry/ttl-not-shortened.js';
 import { AtMostOnce } from '../invariants/idempotency/at-most-once.js';
 import { ForwardedOutcome } from '../invariants/idempotency/forwarded-outcome.js';
@@ -126,6 +127,7 @@ export class Invariants {
     nowMs: () => this.#options.scheduler.nowMs,
     keepsTime: (id) => !this.cluster.node(id).paused && this.cluster.node(id).sleptMs === 0,
   });
+  readonly #downtime = new MiscountedDowntime();
   readonly #ttls = new TtlNotShortened({ trueMs: () => this.#trueMs(), earlyMs: () => this.expiryToleranceMs() });
   readonly watcher = new ReplicaWatcher({
     always: [
@@ -213,6 +215,7 @@ export class Invariants {
   /** Called after every event. */
   check(): void {
     const { failed, nodes, scheduler } = this.#options;
+    this.#downtime.observe(nodes, this.#trueMs());
     const violation = this.watcher.check(scheduler.nowMs) ?? this.#epochs.check(nodes);
     if (violation !== null) failed(violation);
   }
@@ -279,10 +282,10 @@ export class Invariants {
 
   /**
    * How early a key may expire. The nodes' copies of the cluster time differ a little, and a short suspend goes
-   * unnoticed until the next heartbeat. Errors of the wall clocks make no difference.
+   * unnoticed until the next heartbeat. Errors of the wall clocks matter only after an outage of all nodes.
    */
   expiryToleranceMs(): number {
-    return 300 + Math.min(this.#sleptMs(), 500) + this.#driftMs();
+    return 300 + Math.min(this.#sleptMs(), 500) + this.#driftMs() + this.#downtime.ms;
   }
 
   /** How far differing clock rates may have moved the clocks apart. */
