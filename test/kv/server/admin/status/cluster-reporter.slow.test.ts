@@ -67,6 +67,7 @@ async function bytesFor(controller: MemoryController): Promise<number> {
     losses: { corruptReplicas: () => [], duplicates: () => [] },
     removedIds: { running: () => [] },
     levels: { supported: 1, min: 1 },
+    maps: { levelError: null },
     automation: () => ({ obstacles: [], irreplaceable: new Map() }),
     outages: { locks: { all: [], ranges: [] } },
     diskSpace: { isNearlyFull: () => false, acceptsWrites: () => true },
