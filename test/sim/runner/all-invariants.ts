@@ -128,7 +128,11 @@ export class Invariants {
     keepsTime: (id) => !this.cluster.node(id).paused && this.cluster.node(id).sleptMs === 0,
   });
   readonly #downtime = new MiscountedDowntime();
-  readonly #ttls = new TtlNotShortened({ trueMs: () => this.#trueMs(), earlyMs: () => this.expiryToleranceMs() });
+  readonly #ttls = new TtlNotShortened({
+    // Miscounted downtime counts as time that has passed, so it excuses only the TTLs from before the outage.
+    trueMs: () => this.#trueMs() + this.#downtime.ms,
+    earlyMs: () => this.#clockErrorMs(),
+  });
   readonly watcher = new ReplicaWatcher({
     always: [
       new ElectionSafety(),
@@ -280,12 +284,14 @@ export class Invariants {
       : 0;
   }
 
-  /**
-   * How early a key may expire. The nodes' copies of the cluster time differ a little, and a short suspend goes
-   * unnoticed until the next heartbeat. Errors of the wall clocks matter only after an outage of all nodes.
-   */
+  /** How early a client may see a key expire. It does not know whether the key is older than an outage of all nodes. */
   expiryToleranceMs(): number {
-    return 300 + Math.min(this.#sleptMs(), 500) + this.#driftMs() + this.#downtime.ms;
+    return this.#clockErrorMs() + this.#downtime.ms;
+  }
+
+  /** The nodes' copies of the cluster time differ a little, and a short suspend goes unnoticed until the next heartbeat. */
+  #clockErrorMs(): number {
+    return 300 + Math.min(this.#sleptMs(), 500) + this.#driftMs();
   }
 
   /** How far differing clock rates may have moved the clocks apart. */
