@@ -6,6 +6,7 @@
 import { LEASE_ID } from '../api/data/leases.js';
 import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../api/limits/cluster-limits.js';
 import { parseDuration } from '../api/text/duration.js';
+import { isWord } from '../api/text/word.js';
 import { clientError } from './errors.js';
 
 /** A string is encoded as UTF-8. */
@@ -134,6 +135,6 @@ export function checkText(name: string, value: string | undefined, allowed: RegE
 
 /** Returns the text without the white space around it. The error does not quote it, because it may be a secret. */
 export function checkedWord(name: string, text: string): string {
-  if (typeof text === 'string' && /^[!-~]+$/.test(text.trim())) return text.trim();
+  if (typeof text === 'string' && isWord(text.trim())) return text.trim();
   throw new RangeError(`${name}: must be one word of visible ASCII characters`);
 }

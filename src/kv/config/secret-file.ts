@@ -3,6 +3,7 @@ import { lstatSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { renamePathBlocking } from '../../file-system.js';
 import { withoutTokens } from '../api/auth/token.js';
 import { decodeUtf8 } from '../api/text/utf8.js';
+import { isWord } from '../api/text/word.js';
 
 /** Replaces a file atomically. It has `mode` from the start, whatever the mode of the file that it replaces. */
 export function writeSecretFile(file: string, content: string | Uint8Array, mode = 0o600): void {
@@ -32,6 +33,6 @@ export function readTokenFile(file: string): string {
   const lines = readCredentialFile('token', file).split('\n');
   const token = lines.map((line) => line.trim()).find((line) => !/^(?:$|#|sha256:)/.test(line));
   if (token === undefined) throw new Error(`${file} has no token; comments and hashes do not count`);
-  if (/\s/.test(token)) throw new Error(`${file} must have only the token on its line, without spaces`);
+  if (!isWord(token)) throw new Error(`${file} must have only the token on its line: one word of visible ASCII`);
   return token;
 }

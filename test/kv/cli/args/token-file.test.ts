@@ -25,9 +25,11 @@ it.each(['', HASH])('names a file without a token: "%s"', (text) => {
   expect(() => tokenIn(file)).toThrow(`${file} has no token`);
 });
 
-it('names a file that holds more than the token, without quoting it', () => {
-  writeFileSync(file, 'Authorization: Bearer secret\n');
-  expect(() => tokenIn(file)).toThrow(new Error(`${file} must have only the token on its line, without spaces`));
+it.each(['Authorization: Bearer secret', '“secret”'])('names a file that holds %s, without quoting it', (line) => {
+  writeFileSync(file, `${line}\n`);
+  expect(() => tokenIn(file)).toThrow(
+    new Error(`${file} must have only the token on its line: one word of visible ASCII`),
+  );
 });
 
 it('does not print a token that was given as the path', () => {
