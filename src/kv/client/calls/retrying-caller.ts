@@ -437,7 +437,8 @@ export class RetryingCaller {
     if (state.uncertain !== null) return this.#outcomeUnknown(call, state, lastError);
     // For a read, 504 just means unavailable.
     const code = lastError.code === 'outcome_unknown' ? 'unavailable' : lastError.code;
-    const outsider = lastError.status === 0 ? state.outsiderError : null;
+    const isUnanswered = lastError.status === 0 && code === 'unavailable';
+    const outsider = isUnanswered ? state.outsiderError : null;
     const detail = outsider === null ? lastError.detail : `${lastError.detail}; ${outsider.detail}`;
     return new QuorateError({ ...lastError, code, detail });
   }

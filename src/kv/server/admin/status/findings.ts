@@ -248,14 +248,7 @@ function* redundancyFindings(
   };
   const degraded = map.shards.filter(({ id }) => isDegraded(id));
   // A leader that has lost its majority can commit nothing, but takes an election timeout to step down.
-  const serves =
-    isOpen &&
-    degraded.every(({ members }) =>
-      hasMajority(
-        members.map(({ node }) => node),
-        responds,
-      ),
-    );
+  const serves = isOpen && degraded.every((shard) => hasMajority(nodesOf(shard), responds));
   yield* about(
     'shard_degraded',
     degraded.map(({ id }) => id),
