@@ -21,7 +21,7 @@ const flags = readFlags(
     script: '.ci/run',
     about: `Runs the gate (${GATE_PARTS.join(', ')}), or every check.`,
     examples: {
-      '--parts processes --shard 3/24': "run the gate's tests with another share of the rotating files",
+      '--parts processes --shard 3/48': "run the gate's tests with another share of the rotating files",
       '--full --parts slow --shard 1/4': 'run a quarter of the slow tier',
     },
   },

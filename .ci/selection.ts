@@ -11,7 +11,6 @@ const MAIN_PATHS = [
   'test/e2e/embedded.',
   'test/e2e/failover.',
   'test/e2e/http-api.',
-  'test/e2e/late-requests.',
   'test/e2e/monitoring.',
   'test/e2e/nodes.',
   'test/e2e/package.',
@@ -20,7 +19,6 @@ const MAIN_PATHS = [
   'test/e2e/reshard.',
   'test/e2e/restore.',
   'test/e2e/smoke.',
-  'test/e2e/tls.',
   'test/e2e/upgrade/rolling-upgrade.',
   'test/e2e/watch.',
   'test/kv/cli/main.',
@@ -47,11 +45,19 @@ export const ON_NODE_20 = ['test/e2e/smoke.', ...SOCKETS];
 /** Tests of the storage engine, which run on both builds of LevelDB. */
 export const ENGINE = ['test/contract/state-engine.', 'test/kv/storage/engine/'];
 
-/** Only the full run installs Wine, so this file is in no share of the gate. */
-export const NEEDS_WINE = 'test/e2e/platforms/platforms.slow.test.ts';
+/** In no share of the gate. The first needs Wine. The others take minutes, or both cores, and the gate has 25 minutes. */
+const FULL_ONLY = [
+  'test/e2e/platforms/platforms.',
+  'test/chaos/existing.slow.',
+  'test/chaos/main.slow.',
+  'test/e2e/redis/extremes.',
+  'test/e2e/redis/huge-collections.',
+  'test/e2e/redis/widest.',
+  'test/e2e/upgrade/during-reshard.',
+];
 
 /** The other test files are divided into this many shares, and the commit selects one. */
-export const ROTATING_SHARES = 24;
+export const ROTATING_SHARES = 48;
 
 /** Share number `index` of `count`, from 1. */
 export interface Share {
@@ -70,18 +76,25 @@ export function testFiles(): string[] {
 export const shareOf = (files: readonly string[], { index, count }: Share): string[] =>
   files.filter((_, position) => position % count === index - 1);
 
-/** Returns the files that run for every commit. Throws if an entry above matches no file, as after a rename. */
-export function fixedFiles(files: readonly string[]): string[] {
-  return [...MAIN_PATHS, ...SOCKETS, ...ENGINE].flatMap((start) => {
+/** Throws if an entry matches no file, as after a rename. */
+function matching(starts: readonly string[], files: readonly string[]): string[] {
+  return starts.flatMap((start) => {
     const matches = files.filter((file) => file.startsWith(start));
     if (matches.length === 0) throw new Error(`.ci/selection.ts: no test file starts with ${start}`);
     return matches;
   });
 }
 
+/** Returns the files that run for every commit. */
+export const fixedFiles = (files: readonly string[]): string[] =>
+  matching([...MAIN_PATHS, ...SOCKETS, ...ENGINE], files);
+
+export const fullOnlyFiles = (files: readonly string[]): string[] => matching(FULL_ONLY, files);
+
 /** Returns the fixed files, and one share of the others. */
 export function gateFiles(files: readonly string[], share: Share): string[] {
   const fixed = fixedFiles(files);
-  const others = files.filter((file) => !fixed.includes(file) && file !== NEEDS_WINE);
+  const fullOnly = fullOnlyFiles(files);
+  const others = files.filter((file) => !fixed.includes(file) && !fullOnly.includes(file));
   return [...fixed, ...shareOf(others, share)];
 }

@@ -1,18 +1,19 @@
 import { describe, expect, it } from 'vitest';
 import { outcomeOfTests } from '../../.ci/outcome.js';
-import { fixedFiles, gateFiles, NEEDS_WINE, ROTATING_SHARES, testFiles } from '../../.ci/selection.js';
+import { fixedFiles, fullOnlyFiles, gateFiles, ROTATING_SHARES, testFiles } from '../../.ci/selection.js';
 import { pathsBelow } from '../support/repository.js';
 
 describe("the gate's test files", () => {
   const files = testFiles();
 
-  it('include every file that needs no Wine, either always or in exactly one share', () => {
+  it('include every file that is not left to the full run, either always or in exactly one share', () => {
     const runs = Array.from({ length: ROTATING_SHARES }, (_, i) =>
       gateFiles(files, { index: i + 1, count: ROTATING_SHARES }),
     );
     const fixed = fixedFiles(files);
-    expect([files.includes(NEEDS_WINE), runs.flat().includes(NEEDS_WINE)]).toEqual([true, false]);
-    for (const file of files.filter((each) => each !== NEEDS_WINE)) {
+    const fullOnly = fullOnlyFiles(files);
+    expect(runs.flat().filter((file) => fullOnly.includes(file))).toEqual([]);
+    for (const file of files.filter((each) => !fullOnly.includes(each))) {
       expect(runs.filter((run) => run.includes(file)).length, file).toBe(fixed.includes(file) ? ROTATING_SHARES : 1);
     }
   });

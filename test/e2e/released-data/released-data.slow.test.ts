@@ -1,18 +1,13 @@
 /** Runs this build on the data directories and the backup of every release since 0.3.0. */
 import { execFileSync } from 'node:child_process';
-import { cpSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { jsonOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
-import { runCli } from '../../kv/cli/run-cli.js';
-import type { LocalClusterOptions } from '../support/local-cluster.js';
-import { followerForTest } from '../support/test-cluster.js';
 import {
   ALL_BYTES,
   binaryKey,
   DRAINED,
   type Facts,
-  FIXTURES,
   type FixtureCluster,
   LARGE_FIELD,
   logName,
@@ -22,21 +17,16 @@ import {
   type Phase,
   type PhaseFacts,
   placeOrders,
-  ROOT_TOKEN,
   spreadKeys,
-  startFixtureCluster,
   WEIGHT,
   wideKeys,
   writeLevel5Once,
   writeOnce,
   writeToHeldLock,
 } from './fixture.js';
+import { RELEASED } from './released.js';
 
 const HOUR_MS = 3_600_000;
-/** Oldest first. */
-const NAMES = readdirSync(FIXTURES)
-  .filter((name) => name.startsWith('data-'))
-  .sort(new Intl.Collator('en', { numeric: true }).compare);
 
 /** Does not apply to a restore point, which has no idempotency records. */
 async function expectReplayed({ client }: FixtureCluster, phase: Phase, facts: PhaseFacts): Promise<void> {
@@ -174,31 +164,7 @@ async function expectWritable({ client, redis }: FixtureCluster, phase: Phase, f
   if (facts.level2) expect(await redis(`LPOP ${phase}:list`, `ZINCRBY ${phase}:zset 1 x`)).toEqual(['b', '2.5']);
 }
 
-describe.each(NAMES)('%s', (name) => {
-  const [isOldest, isNewest] = [name === NAMES[0], name === NAMES.at(-1)];
-  const directory = join(FIXTURES, name);
-  const facts: Facts = JSON.parse(readFileSync(join(directory, 'facts.json'), 'utf8'));
-
-  /**
-   * Downtime counts towards TTLs, and idempotency records and history last only minutes. The wall clocks of the nodes and
-   * of the CLI are therefore set back to when the fixture was made.
-   */
-  async function start(options: LocalClusterOptions) {
-    const shift = `const{now}=Date;Date.now=()=>now()+(${facts.stoppedMs - Date.now()})`;
-    const clock = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(shift)}` };
-    const started = await startFixtureCluster({
-      ...options,
-      launch: (id) => ({ environment: { ...clock, ...options.launch?.(id).environment } }),
-    });
-    onTestFinished(started.close);
-    const env = { ...started.cluster.environment, ...clock, QUORATE_TOKEN: ROOT_TOKEN };
-    async function quorate(...args: string[]): Promise<void> {
-      const { exit, out, err } = await runCli(args, { env });
-      expect(exit, out + err).toBe(0);
-    }
-    return { ...started, env, quorate };
-  }
-
+describe.each(RELEASED)('$name', ({ directory, facts, isNewest, start }) => {
   it('starts on the data directories, replays their logs and has everything', async () => {
     // The nodes get new ports, and find each other through their configuration.
     const started = await start({
@@ -254,27 +220,6 @@ describe.each(NAMES)('%s', (name) => {
     await expect.poll(() => cluster.logOf(rejected), { timeout: 60_000 }).toContain('was removed from this cluster');
   });
 
-  // This is not about a format, so the lowest and the highest feature level are enough. CI rejects a skipped test.
-  it.each(isOldest || isNewest ? ['zone'] : [])(
-    'lets each node gain, change and lose its %s at a restart',
-    async () => {
-      const zones: Record<string, string> = { n1: 'a', n2: 'b', n3: '' };
-      const { cluster, client } = await start({
-        prepare: ({ id, dataDir }) => execFileSync('tar', ['-xzf', join(directory, `${id}.tar.gz`), '-C', dataDir]),
-        launch: (id) => ({ environment: { QUORATE_LABELS: `zone=${zones[id]}` } }),
-      });
-      const labels = async () => (await client.admin.map()).nodes.map((node) => node.labels);
-      await expect.poll(labels, { timeout: 60_000 }).toEqual([{ zone: 'a' }, { zone: 'b' }, {}]);
-      Object.assign(zones, { n1: '', n2: 'a', n3: 'c' });
-      for (const node of cluster.nodes) {
-        await cluster.kill(node);
-        cluster.startNode(node);
-        await cluster.whenReady(node);
-      }
-      await expect.poll(labels, { timeout: 60_000 }).toEqual([{}, { zone: 'a' }, { zone: 'c' }]);
-    },
-  );
-
   // The later point is restored on top of the earlier one, so it reads the files of both.
   const points = PHASES.filter((phase) => facts[phase].level2 && (isNewest || phase === 'logged'));
   it.each(points)('restores the point after the %s writes', async (phase) => {
@@ -288,22 +233,6 @@ describe.each(NAMES)('%s', (name) => {
       if (facts.hasLevel5) await expectLevel5Phase(started, written);
     }
   });
-
-  it.each(facts.logged.level2 ? ['points'] : [])(
-    'keeps the %s when a restored cluster takes them over',
-    async (folder) => {
-      const { cluster, env, quorate } = await start({ nodes: 2 });
-      const target = join(cluster.dir, folder);
-      cpSync(join(directory, folder), target, { recursive: true });
-      const files = readdirSync(target, { recursive: true, encoding: 'utf8' });
-      const follow = () => followerForTest(target, env, '--interval', '1s', '--keep', '1s');
-      await quorate('restore', target);
-      await expect.poll(follow().log, { timeout: 60_000 }).toContain('belongs to cluster');
-      await quorate('backup', 'take-over', target);
-      await expect.poll(follow().log, { timeout: 60_000 }).toContain('expired restore points deleted');
-      expect(readdirSync(target, { recursive: true })).toEqual(expect.arrayContaining(files));
-    },
-  );
 
   it('restores the backup', async () => {
     const started = await start({ nodes: 2 });
