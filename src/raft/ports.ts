@@ -246,7 +246,7 @@ export interface EngineRange {
   readonly gte: Uint8Array;
   readonly lt: Uint8Array;
   readonly limit?: number;
-  /** Stop after the row that brings the size of keys and values to this limit. */
+  /** Stop after the row that brings the size of keys and values to this limit, and no earlier: see `isLastPage`. */
   readonly maxBytes?: number;
   /** The engine may return this instead of reading the rows' values, which are all the same or not needed. */
   readonly value?: Buffer;

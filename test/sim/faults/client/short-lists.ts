@@ -1,19 +1,18 @@
 /**
- * In some runs, lowers the byte limits of list pages, or of the reads of backups and snapshot transfers, which would
- * otherwise take megabytes to reach. A merged list must not skip past a shard's short page.
+ * In some runs, lowers the byte limits of list pages, or of the reads of backups, verifications and snapshot transfers,
+ * which would otherwise take megabytes to reach. A merged list must not skip past a shard's short page.
  */
 
-import { Table } from '../../../../src/kv/storage/store/format/key-layout.js';
+import { Throttle } from '../../../../src/kv/cluster/throttle/throttle.js';
+import type { WorkKind } from '../../../../src/kv/cluster/throttle/work.js';
 import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
-import type { EngineRange } from '../../../../src/raft/index.js';
-import { AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
 import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { SimEngine } from '../../../support/engine/sim-engine-handle.js';
 import { type Spy, spyOn, withSpies } from '../../common/spy.js';
 
 const PROBABILITY = 0.3;
 /** A few rows per read, but enough to keep snapshot transfers quick. */
 const READ_BYTES = 1_000;
+const SCANS: readonly WorkKind[] = ['backup', 'verify', 'repair', 'snapshot'];
 
 export class ShortLists {
   readonly #random: SeededRandom;
@@ -29,7 +28,7 @@ export class ShortLists {
 
   during<T>(run: () => Promise<T>): Promise<T> {
     if (this.#pages) return withSpies(run, [shortPages(this.#random)]);
-    return this.#reads ? withSpies(run, [shortReads(), shortBufferedReads()]) : run();
+    return this.#reads ? withSpies(run, [shortSteps()]) : run();
   }
 }
 
@@ -43,33 +42,20 @@ const shortPages = (random: SeededRandom): Spy =>
       },
   );
 
-const shortReads = (): Spy =>
+/** Lowers the limit that a job asks for. The engine must keep to it, because a shorter read means the end of a range. */
+const shortSteps = (): Spy =>
   spyOn(
-    SimEngine.prototype,
-    'snapshot',
-    (snapshot) =>
-      function (this: SimEngine, reversible) {
-        const { range, close } = snapshot.call(this, reversible);
-        return { range: (request) => range(shortened(request)), close };
+    Throttle.prototype,
+    'start',
+    (start) =>
+      function (this: Throttle, kind, options) {
+        const job = start.call(this, kind, options);
+        if (!SCANS.includes(kind)) return job;
+        return {
+          ...job,
+          get step() {
+            return { ...job.step, bytes: Math.min(job.step.bytes, READ_BYTES) };
+          },
+        };
       },
   );
-
-/** Merging buffered rows takes a read below its limits for the end of the range, so the merge must see the lower limit. */
-const shortBufferedReads = (): Spy =>
-  spyOn(
-    AppliedState.prototype,
-    'snapshotRange',
-    (snapshotRange) =>
-      function (this: AppliedState, ...args) {
-        const snapshot = snapshotRange.apply(this, args);
-        return { range: (request) => snapshot.range(shortened(request)), close: () => snapshot.close() };
-      },
-  );
-
-/** Lists, which always set `reverse`, and the filter rebuild rely on a read being as long as its limits allow. */
-const mayShorten = ({ reverse, gte }: EngineRange): boolean => reverse === undefined && gte[0] !== Table.Idempotency;
-
-const shortened = (request: EngineRange): EngineRange =>
-  request.maxBytes !== undefined && mayShorten(request)
-    ? { ...request, maxBytes: Math.min(request.maxBytes, READ_BYTES) }
-    : request;
