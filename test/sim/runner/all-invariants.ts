@@ -201,7 +201,7 @@ export class Invariants {
     (what) => this.#options.failed(what),
     [
       new AtMostOnce(),
-      new AtomicCommit(),
+      new AtomicCommit((group) => this.commandChecker.isEmpty(group)),
       new ReleaseAfterInstall(),
       new ThawAfterFence(),
       this.#splits,

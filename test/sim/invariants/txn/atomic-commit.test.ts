@@ -32,8 +32,8 @@ const freeze = (kind: string): Step => [
   2,
 ];
 
-function violations(steps: Step[]): string[] {
-  const invariant = new AtomicCommit();
+function violations(steps: Step[], emptyShard?: number): string[] {
+  const invariant = new AtomicCommit((group) => group === emptyShard);
   return [begin, ...steps].flatMap((step) => invariant.applied(...step) ?? []);
 }
 
@@ -45,6 +45,11 @@ it('accepts a commit with repeated messages', () => {
 
 it('accepts a shared range lock, and writes beyond its range or its shard', () => {
   expect(violations([lockRange(), lockRange(id), write('c', 2), write('b1', 1), freeze('busy')])).toEqual([]);
+});
+
+it('lets a shard without slots retire with a range lock, but not with a key lock', () => {
+  expect(violations([lockRange(id), decide, forget, abort], 2)).toEqual([]);
+  expect(violations([prepare(), decide, forget], 2)).toEqual([expect.stringContaining('forgotten before')]);
 });
 
 it.each<[string, Step[]]>([
@@ -61,6 +66,7 @@ it.each<[string, Step[]]>([
   ['with abort instead', [prepare(), decide, abort]],
   ['instead of abort', [prepare(), commit]],
   ['forgotten before', [prepare(), decide, forget]],
+  ['forgotten before', [lockRange(id), decide, forget]],
 ])('reports "%s"', (text, steps) => {
   expect(violations(steps)).toEqual([expect.stringContaining(text)]);
 });

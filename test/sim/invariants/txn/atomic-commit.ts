@@ -42,10 +42,15 @@ function mayHaveKeysIn(slots: SlotRanges, range: KeyRange): boolean {
 }
 
 export class AtomicCommit implements CommandInvariant {
+  readonly #hasNoSlots: (group: number) => boolean;
   #parts: PreparedPart[] = [];
-  /** Transactions that have begun, and that no shard has committed or aborted. */
   readonly #frozen = new Set<string>();
+  /** Transactions that have begun, and that no shard has committed or aborted. */
   readonly #pending = new Set<string>();
+
+  constructor(hasNoSlots: (group: number) => boolean) {
+    this.#hasNoSlots = hasNoSlots;
+  }
 
   applied(command: KvCommand, result: KvResult, group: number): string | null {
     const violation = this.#check(command, result, group);
@@ -202,6 +207,10 @@ export class AtomicCommit implements CommandInvariant {
   }
 
   #forget(txns: readonly string[]): string | null {
+    // A shard can lock a range after its last slot was frozen, and then retire with that lock. It has nothing to apply.
+    this.#parts = this.#parts.filter(
+      ({ txn, group, keys }) => !(txns.includes(txn) && keys.length === 0 && this.#hasNoSlots(group)),
+    );
     const part = this.#parts.find(({ txn, decision }) => decision !== undefined && txns.includes(txn));
     return part === undefined ? null : `${part.txn} was forgotten before s${part.group} finished it`;
   }
