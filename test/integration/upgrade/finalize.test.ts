@@ -232,6 +232,18 @@ it('admits a joining node only once it supports the level', { tags: 'slow' }, as
   await cluster.until(() => cluster.machine('n4').minLevel === NEW, 'n4 to join');
 });
 
+it('lets an invited node wait for its upgrade, although it can fetch the map', { tags: 'slow' }, async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, level: NEW });
+  await cluster.join('n4', ['n1'], OLD);
+  const added = await cluster.settle(admin(cluster).addNode({ peer: 'n4:7101' }, TIMEOUT_MS));
+  expect(errorOf(added).detail).toContain(`n4 does not support feature level ${NEW}`);
+  await cluster.scheduler.runFor(10_000);
+  expect(cluster.errors).toEqual([]);
+  expect(cluster.node('n4').maps.map).toBeNull();
+  await restart(cluster, 'n4', NEW);
+  await cluster.until(() => cluster.machine('n4').minLevel === NEW, 'n4 to join');
+});
+
 it('sends nothing to a member that was downgraded before its first map', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, level: NEW });
   const joining = await cluster.join('n4', ['n1'], NEW);

@@ -4,10 +4,16 @@
  */
 
 import { type Clock, every, type ReplicaHost, type Timer } from '../../../raft/index.js';
-import { CONTROLLER_GROUP, type ControllerStateMachine, fanOutIntervalMs } from '../../../shardctrl/index.js';
+import {
+  CONTROLLER_GROUP,
+  type ControllerStateMachine,
+  fanOutIntervalMs,
+  targetLevel,
+} from '../../../shardctrl/index.js';
 import { delay } from '../rpc/waiting.js';
 import type { ControllerClient } from './controller-client.js';
 import { controllerMachineOf } from './controller-service.js';
+import type { NodeLevels } from './node-levels.js';
 import type { ShardMapCache } from './shard-map-cache.js';
 
 const POLL_MS = 1_000;
@@ -17,6 +23,7 @@ export interface MapWatcherOptions {
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
   readonly controller: ControllerClient;
+  readonly levels: Pick<NodeLevels, 'supported'>;
   readonly failed: (error: unknown) => void;
 }
 
@@ -89,7 +96,7 @@ export class MapWatcher {
   async #fetch(): Promise<void> {
     if (this.#fetching || this.#closed) return;
     this.#fetching = true;
-    const { clock, maps, controller } = this.#options;
+    const { clock, maps, controller, levels } = this.#options;
     try {
       for (let before = -1; before < maps.epoch;) {
         before = maps.epoch;
@@ -100,6 +107,8 @@ export class MapWatcher {
         this.#lastFetchMs = clock.monotonicMs();
         const response = await controller.map(null, POLL_MS);
         if (response === null || response === 'missing' || this.#closed) return;
+        // This build is too old for the cluster. It waits to be upgraded, which the other nodes ask for in their logs.
+        if (targetLevel(response.map) > levels.supported) return;
         maps.offer(response.map, response.retired, response.histories);
         if (this.#observedEpoch <= maps.epoch) return;
       }

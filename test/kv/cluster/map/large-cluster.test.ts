@@ -79,7 +79,8 @@ async function followPlan(nodes: number): Promise<{ fetches: number; behind: num
     },
   };
   const host = { get: () => undefined };
-  const watcher = new MapWatcher({ clock, host, maps, controller, failed } as unknown as MapWatcherOptions);
+  const levels = { supported: Number.POSITIVE_INFINITY };
+  const watcher = new MapWatcher({ clock, host, maps, controller, levels, failed } as unknown as MapWatcherOptions);
   watcher.start();
   const publish = (): void => {
     if (epoch < 500) clock.after(20, publish);
