@@ -1,7 +1,8 @@
 /** `quorate import` and `quorate export`: nothing is lost with the exit code 0. */
 import { writeFileSync } from 'node:fs';
+import { open } from 'node:fs/promises';
 import { join } from 'node:path';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
 import { type FakeReply, json, problem, type RecordedRequest, runAgainst, runInProcess } from '../fake-node.js';
 
@@ -97,6 +98,16 @@ test('import sends no further window after one has failed', { tags: 'slow' }, as
     request.method === 'GET' ? destination(request) : problem(403, 'permission_denied', 'no'),
   );
   expect([exit, Math.max(...stored.map(Number))]).toEqual([1, 999]);
+});
+
+// Node.js 26 throws an uncaught error when it collects a handle that is still open.
+test('import closes a file that it has not read', async () => {
+  const handle = await open(import.meta.filename);
+  await handle.close();
+  const streams = vi.spyOn(Object.getPrototypeOf(handle), 'createReadStream');
+  onTestFinished(() => streams.mockRestore());
+  const { exit } = await importFrom('file', lines(['a', 'v']), [], () => problem(403, 'permission_denied', 'no'));
+  expect([exit, streams.mock.results.map(({ value }) => value.destroyed)]).toEqual([1, [true]]);
 });
 
 describe('export', () => {

@@ -1,5 +1,6 @@
 /** Opens the file or pipe of an import, and checks it before anything is stored. */
 import { open, stat } from 'node:fs/promises';
+import type { Readable } from 'node:stream';
 import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
 import type { DestinationLimits } from '../../../tools/destination-limits.js';
 import { type InputItem, readEtcd, readEtcdTtls, readJsonLines } from '../../../tools/import/import-formats.js';
@@ -20,7 +21,7 @@ interface Reading {
   readonly skipped: SkippedKeys;
 }
 
-async function openInput(file: string): Promise<AsyncIterable<Buffer>> {
+async function openInput(file: string): Promise<Readable> {
   if (file === '-') return process.stdin;
   const handle = await open(file).catch((error: Error) => {
     throw new UsageError(error.message);
@@ -49,9 +50,9 @@ export class ImportInput {
   readonly file: string;
   readonly #flags: InputFlags;
   readonly #ttls: ReadonlyMap<string, number> | undefined;
-  #unread: AsyncIterable<Buffer>;
+  #unread: Readable;
 
-  private constructor(flags: InputFlags, bytes: AsyncIterable<Buffer>, ttls: ReadonlyMap<string, number> | undefined) {
+  private constructor(flags: InputFlags, bytes: Readable, ttls: ReadonlyMap<string, number> | undefined) {
     this.file = flags.file ?? '-';
     this.#flags = flags;
     this.#unread = bytes;
@@ -62,6 +63,11 @@ export class ImportInput {
   static async open(flags: InputFlags): Promise<ImportInput> {
     const ttls = flags.etcdLeases === undefined ? undefined : await readEtcdTtls(await openInput(flags.etcdLeases));
     return new ImportInput(flags, await openInput(flags.file ?? '-'), ttls);
+  }
+
+  /** Closes the file, which stays open if the import ends before it has been read. */
+  close(): void {
+    if (this.file !== '-') this.#unread.destroy();
   }
 
   /** @param valueBytes with `--skip-unsupported`, larger values are skipped */

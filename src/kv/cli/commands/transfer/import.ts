@@ -21,7 +21,7 @@ import { plural } from '../../render/format.js';
 import { progressLine } from '../../render/progress-line.js';
 import { skippedReport } from '../../render/skipped.js';
 import { withClient } from '../with-client.js';
-import type { InputFlags } from './import-input.js';
+import type { ImportInput, InputFlags } from './import-input.js';
 
 interface ImportFlags extends GlobalOptions {
   readonly yes: boolean;
@@ -139,8 +139,11 @@ async function importRedis(flags: ImportFlags, source: RedisSource): Promise<voi
 }
 
 async function importFile(flags: ImportFlags & InputFlags): Promise<void> {
-  const { ImportInput } = await import('./import-input.js');
-  const input = await ImportInput.open(flags);
+  const input = await (await import('./import-input.js')).ImportInput.open(flags);
+  await importFrom(input, flags).finally(() => input.close());
+}
+
+async function importFrom(input: ImportInput, flags: ImportFlags & InputFlags): Promise<void> {
   if (flags.dryRun) {
     const { items, skipped } = input.read(VALUE_BYTES_DEFAULT);
     const expired = new ExpiredItems(ASSUMED_DESTINATION.nowMs);
