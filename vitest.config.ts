@@ -80,7 +80,7 @@ export default defineConfig(({ mode }) => ({
     // Sharing loaded modules halves the cost of small files. Tests must restore any global state they change.
     isolate: false,
     // Keeps transformed modules between runs, keyed by their content. `npx vitest --clearCache` deletes them.
-    experimental: { fsModuleCache: true },
+    fsModuleCache: true,
     coverage: { include: ['src/**/*.ts'], exclude: ['src/kv/console/**'], reporter: ['text-summary', 'html'] },
   },
 }));

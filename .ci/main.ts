@@ -2,13 +2,13 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { SUBCOMMANDS } from '../test/bench/subcommands.js';
-import { jobShare, readFlags, someOf, valued } from '../test/command-line.js';
-import { commitNumber } from '../test/commit.js';
-import { type Outcome, outcomeOfTests } from './outcome.js';
-import { ENGINE, fixedFiles, gateFiles, ON_NODE_20, ROTATING_SHARES, shareOf, testFiles } from './selection.js';
+import { SUBCOMMANDS } from '../test/bench/subcommands.ts';
+import { jobShare, readFlags, someOf, valued } from '../test/command-line.ts';
+import { commitNumber } from '../test/commit.ts';
+import { type Outcome, outcomeOfTests } from './outcome.ts';
+import { ENGINE, fixedFiles, gateFiles, ROTATING_SHARES, shareOf, testFiles } from './selection.ts';
 
-const GATE_PARTS = ['static', 'fast', 'sim', 'processes', 'node20'] as const;
+const GATE_PARTS = ['static', 'fast', 'sim', 'processes'] as const;
 /** `slow` is the most likely to fail of the parts beyond the gate, so it runs before the others. */
 const ALL_PARTS = [...GATE_PARTS, 'slow', 'model', 'mutants', 'broken-builds', 'bench'] as const;
 type Part = (typeof ALL_PARTS)[number];
@@ -87,12 +87,6 @@ function stepsOf(part: Part): Step[] {
         },
       ];
     }
-    case 'node20': {
-      // Tests also start `node` and `npm` by name.
-      const env = { PATH: `${TOOLS}/node20/bin:${ENV.PATH}` };
-      const sockets: Step = { name: part, command: ['npx', 'vitest', 'run'], testFiles: ON_NODE_20, env };
-      return full ? [sockets, { name: 'node20 fast', command: ['npm', 'test', '--'], testFiles: [], env }] : [sockets];
-    }
     case 'slow':
       return [
         { name: part, command: ['npm', 'run', 'test:full', '--'], testFiles: shard ? shareOf(testFiles(), shard) : [] },
@@ -159,7 +153,7 @@ function runAll(steps: readonly Step[]): number {
 }
 
 const needsTools = parts.some((part) => !['fast', 'sim', 'mutants'].includes(part));
-const needsLevelDb = parts.some((part) => ['processes', 'node20', 'slow', 'mutants', 'broken-builds'].includes(part));
+const needsLevelDb = parts.some((part) => ['processes', 'slow', 'mutants', 'broken-builds'].includes(part));
 const steps = [...(needsTools ? [INSTALL] : []), ...(needsLevelDb ? [BUILD_LEVELDB] : []), ...parts.flatMap(stepsOf)];
 
 if (flags.list) {

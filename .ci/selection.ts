@@ -1,5 +1,5 @@
 /** Selects the test files that the gate runs besides `npm test`. */
-import { pathsBelow } from '../test/support/repository.js';
+import { pathsBelow } from '../test/support/repository.ts';
 
 /** The main paths of the central features on real processes. Each entry is the start of a path. */
 const MAIN_PATHS = [
@@ -25,7 +25,7 @@ const MAIN_PATHS = [
   'test/kv/storage/damaged-tables.',
 ];
 
-/** Tests of sockets and TLS, whose behaviour differs between versions of Node.js. */
+/** Tests of sockets and TLS, which rely on details of Node.js. */
 const SOCKETS = [
   'test/kv/client/axios-send.',
   'test/kv/client/endings.',
@@ -38,9 +38,6 @@ const SOCKETS = [
   'test/node-internals.',
   'test/raft/transport/',
 ];
-
-/** What runs on the oldest supported Node.js too. The type checker rules out its missing functions. */
-export const ON_NODE_20 = ['test/e2e/smoke.', ...SOCKETS];
 
 /** Tests of the storage engine, which run on both builds of LevelDB. */
 export const ENGINE = ['test/contract/state-engine.', 'test/kv/storage/engine/'];

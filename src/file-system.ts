@@ -1,5 +1,4 @@
 /** Syncs and renames files, and measures volumes. Systems differ in all three; see docs/applications/platforms.md. */
-import { spawnSync } from 'node:child_process';
 import { closeSync, fsyncSync, openSync, renameSync, type StatsFs, statfsSync } from 'node:fs';
 import { open, rename, statfs } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -69,35 +68,14 @@ export interface VolumeStats {
   readonly freeInodes: number;
 }
 
-/** A `bsize` above this may be a transfer size instead of the size of a block. */
-const USUAL_BLOCK_BYTES = 4_096;
-/** By type of file system and `bsize`. */
-const blockSizes = new Map<string, number>();
-
-/**
- * Returns the unit of the block counts, `frsize`. It is usually `bsize`, but 256 times smaller on Docker Desktop's
- * mounts. Older versions of Node.js, including 20, do not report it, so there it is read once with stat(1).
- */
-function blockBytes(path: string, { type, bsize, frsize }: StatsFs & { frsize?: number }): number {
-  if (frsize) return frsize;
-  if (process.platform !== 'linux' || bsize <= USUAL_BLOCK_BYTES) return bsize;
-  const key = `${type} ${bsize}`;
-  if (!blockSizes.has(key))
-    blockSizes.set(
-      key,
-      Number(spawnSync('stat', ['-f', '-c', '%S', '--', path], { encoding: 'utf8' }).stdout) || bsize,
-    );
-  return blockSizes.get(key)!;
-}
-
-function volumeOf(path: string, stats: StatsFs): VolumeStats {
-  const bytes = blockBytes(path, stats);
-  const freeInodes = stats.files > 0 ? stats.ffree : Number.POSITIVE_INFINITY;
-  return { totalBytes: stats.blocks * bytes, freeBytes: stats.bavail * bytes, freeInodes };
+/** Blocks are counted in `frsize`. It is usually `bsize`, but 256 times smaller on Docker Desktop's mounts. */
+function volumeOf({ blocks, bavail, frsize, files, ffree }: StatsFs): VolumeStats {
+  const freeInodes = files > 0 ? ffree : Number.POSITIVE_INFINITY;
+  return { totalBytes: blocks * frsize, freeBytes: bavail * frsize, freeInodes };
 }
 
 /** Measures the file system that holds `path`. */
-export const statVolume = async (path: string): Promise<VolumeStats> => volumeOf(path, await statfs(path));
+export const statVolume = async (path: string): Promise<VolumeStats> => volumeOf(await statfs(path));
 
 /** Like `statVolume`, but blocks the thread. */
-export const statVolumeBlocking = (path: string): VolumeStats => volumeOf(path, statfsSync(path));
+export const statVolumeBlocking = (path: string): VolumeStats => volumeOf(statfsSync(path));

@@ -2,7 +2,7 @@
  * A seeded random number generator: sfc32 (Chris Doty-Humphrey, PractRand). Streams are forked by label, so draws in
  * one component never affect another.
  */
-import type { Random } from './raft/index.js';
+import type { Random } from './raft/index.ts';
 
 export class SeededRandom implements Random {
   readonly #seed: string;

@@ -1,14 +1,14 @@
-import { crc32, crc32c } from '@node-rs/crc32';
-import fc from 'fast-check';
+import { crc32c } from 'node:zlib';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { inJavaScript } from '../src/crc.js';
+import { crc32cOf } from '../src/crc.ts';
 
-it.each(['crc32', 'crc32c'] as const)('computes %s in JavaScript as the native library does', (name) => {
-  const inputs = fc.oneof(fc.uint8Array({ size: 'medium' }), fc.constantFrom('', 'n1,n2', 'Zoë 🙂'));
-  const checksums = fc.option(fc.nat(2 ** 32 - 1), { nil: undefined });
-  fc.assert(
-    fc.property(inputs, checksums, (input, previous) => {
-      expect(inJavaScript[name](input, previous)).toBe({ crc32, crc32c }[name](input, previous));
+it('computes the CRC-32C of a part of a buffer as zlib does', async () => {
+  const bytes = fc.uint8Array({ maxLength: 300, size: 'max' });
+  await fc.assert(
+    fc.property(bytes, fc.nat(8), fc.nat(8), fc.nat(2 ** 32 - 1), (part, before, after, previous) => {
+      const whole = Buffer.concat([Buffer.alloc(before, 1), part, Buffer.alloc(after, 2)]);
+      expect(crc32cOf(whole, before, before + part.length, previous)).toBe(crc32c(part, previous));
     }),
   );
 });

@@ -7,9 +7,9 @@ import { text } from 'node:stream/consumers';
 import { setImmediate } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import * as internals from '../src/node-internals.js';
-import { credentialsOf, newAuthority } from './support/certificates.js';
-import { needsLinux } from './support/platform.js';
+import * as internals from '../src/node-internals.ts';
+import { credentialsOf, newAuthority } from './support/certificates.ts';
+import { needsLinux } from './support/platform.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: x\r\n\r\n';
 

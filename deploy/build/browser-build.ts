@@ -5,7 +5,7 @@ import type { BuildOptions, Plugin } from 'esbuild';
 const browserTransport: Plugin = {
   name: 'browser-transport',
   setup: ({ onResolve }) =>
-    onResolve({ filter: /^\.\/node\.js$/ }, ({ resolveDir }) => ({ path: join(resolveDir, 'browser.ts') })),
+    onResolve({ filter: /^\.\/node\.ts$/ }, ({ resolveDir }) => ({ path: join(resolveDir, 'browser.ts') })),
 };
 
 /** Makes the client run in a browser. */

@@ -1,11 +1,11 @@
-/** Makes `dist/kv/client` the package `quorate-client`, with builds for ESM, CommonJS and browsers. */
+/** Makes `dist/kv/client` the package `quorate-client`, with builds for Node.js and browsers. */
 import { join } from 'node:path';
 import { type BuildOptions, build } from 'esbuild';
 import root from '../../package.json' with { type: 'json' };
-import { FOR_BROWSERS } from './browser-build.js';
-import { LICENSES_FILE, licensesOf } from './licenses.js';
-import { externalPackages } from './node-build.js';
-import { writeChanged } from './write-changed.js';
+import { FOR_BROWSERS } from './browser-build.ts';
+import { LICENSES_FILE, licensesOf } from './licenses.ts';
+import { externalPackages } from './node-build.ts';
+import { writeChanged } from './write-changed.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const PACKAGE = join(ROOT, 'dist/kv/client');
@@ -24,7 +24,6 @@ const FOR_NODE: BuildOptions = {
 
 const VARIANTS: readonly BuildOptions[] = [
   { outfile: 'dist/kv/client/index.js', ...FOR_NODE, format: 'esm' },
-  { outfile: 'dist/kv/client/cjs/index.js', ...FOR_NODE, format: 'cjs' },
   { outfile: 'dist/kv/client/browser.js', ...FOR_BROWSERS, external: Object.keys(peerDependencies) },
 ];
 
@@ -54,4 +53,3 @@ const manifest = {
   exports: { '.': exports['.'], './package.json': './package.json' },
 };
 writeChanged(join(PACKAGE, 'package.json'), `${JSON.stringify(manifest, null, 2).replaceAll('/dist/kv/client', '')}\n`);
-writeChanged(join(PACKAGE, 'cjs/package.json'), '{ "type": "commonjs" }\n');

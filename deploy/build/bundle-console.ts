@@ -5,9 +5,9 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'esbuild';
-import { FOR_BROWSERS } from './browser-build.js';
-import { LICENSES_FILE, licensesOf } from './licenses.js';
-import { writeChanged } from './write-changed.js';
+import { FOR_BROWSERS } from './browser-build.ts';
+import { LICENSES_FILE, licensesOf } from './licenses.ts';
+import { writeChanged } from './write-changed.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const SOURCE = join(ROOT, 'src/kv/console');

@@ -7,9 +7,9 @@ import { chmodSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { type BuildOptions, build, type OutputFile, type Plugin } from 'esbuild';
 import root from '../../package.json' with { type: 'json' };
-import { LICENSES_FILE, licensesOf } from './licenses.js';
-import { externalPackages } from './node-build.js';
-import { writeChanged } from './write-changed.js';
+import { LICENSES_FILE, licensesOf } from './licenses.ts';
+import { externalPackages } from './node-build.ts';
+import { writeChanged } from './write-changed.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const OUT = join(ROOT, 'dist', 'kv', 'lib');
@@ -35,8 +35,8 @@ const requiredPackages: Plugin = {
 const usedModulesOnly: Plugin = {
   name: 'used-modules-only',
   setup: ({ onResolve }) =>
-    onResolve({ filter: /^\..*\.js$/ }, ({ path, resolveDir }) => ({
-      path: join(resolveDir, path.replace(/js$/, 'ts')),
+    onResolve({ filter: /^\..*\.ts$/ }, ({ path, resolveDir }) => ({
+      path: join(resolveDir, path),
       sideEffects: false,
     })),
 };
@@ -44,7 +44,7 @@ const usedModulesOnly: Plugin = {
 const sharedClient: Plugin = {
   name: 'shared-client',
   setup: ({ onResolve }) =>
-    onResolve({ filter: /\/client\/index\.js$/ }, ({ resolveDir }) =>
+    onResolve({ filter: /\/client\/index\.ts$/ }, ({ resolveDir }) =>
       resolveDir.endsWith('embedded') ? { path: join(import.meta.dirname, 'installed-client.ts') } : undefined,
     ),
 };
@@ -55,7 +55,7 @@ const LIBRARY = {
   bundle: true,
   format: 'esm',
   platform: 'node',
-  target: 'node20.19',
+  target: 'node26',
   inject: ['deploy/build/node-globals.ts'],
   // An ES module has no `require`, which `requiredPackages` needs.
   banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
@@ -88,7 +88,7 @@ const tableCheckWorker = await build({
 
 const bundledProgram: Plugin = {
   name: 'bundled-program',
-  setup: ({ onResolve }) => onResolve({ filter: /\/main\.js$/ }, () => ({ path: '../lib/main.js', external: true })),
+  setup: ({ onResolve }) => onResolve({ filter: /\/main\.ts$/ }, () => ({ path: '../lib/main.js', external: true })),
 };
 
 const launcher = await build({
@@ -98,9 +98,16 @@ const launcher = await build({
   bundle: true,
   format: 'cjs',
   platform: 'node',
-  target: 'node20.19',
+  // An old Node.js must get as far as the check of its version.
+  target: 'node14',
   plugins: [bundledProgram, externalPackages(DEPENDENCIES)],
   write: false,
+});
+
+/** The sources start their worker threads from `.ts` files. The names keep their length, and so the source maps stay right. */
+const withBundledWorkers = ({ path, text }: OutputFile): Pick<OutputFile, 'path' | 'contents'> => ({
+  path,
+  contents: Buffer.from(text.replaceAll('-worker.ts", import.meta.url', '-worker.js", import.meta.url')),
 });
 
 function replaceFiles(directory: string, files: readonly Pick<OutputFile, 'path' | 'contents'>[]): void {
@@ -116,7 +123,7 @@ const engineFiles = ['redis_lua.mjs', 'redis_lua.wasm'].map((name) => ({
   path: join(OUT, name),
   contents: readFileSync(join(ROOT, 'node_modules/lua-redis-wasm/dist', name)),
 }));
-replaceFiles(OUT, [licenses, ...engineFiles, ...outputFiles, ...tableCheckWorker.outputFiles]);
+replaceFiles(OUT, [licenses, ...engineFiles, ...outputFiles.map(withBundledWorkers), ...tableCheckWorker.outputFiles]);
 const commonJs = { path: join(BIN, 'package.json'), contents: Buffer.from('{ "type": "commonjs" }\n') };
 replaceFiles(BIN, [commonJs, ...launcher.outputFiles]);
 chmodSync(join(BIN, 'main.js'), 0o755);

@@ -6,8 +6,8 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import * as z from 'zod';
-import { configSchema } from '../../src/kv/config/config-schema.js';
-import { KNOWN_VARIABLES, SETTINGS } from '../../src/kv/config/config-settings.js';
+import { configSchema } from '../../src/kv/config/config-schema.ts';
+import { KNOWN_VARIABLES, SETTINGS } from '../../src/kv/config/config-settings.ts';
 
 type Schema = z.core.JSONSchema.BaseSchema;
 

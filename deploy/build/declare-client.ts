@@ -4,8 +4,8 @@
  */
 import { readFileSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';
-import { tsc } from './tsc.js';
-import { writeChanged } from './write-changed.js';
+import { tsc } from './tsc.ts';
+import { writeChanged } from './write-changed.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 /** The `outDir` of tsconfig.build.json. */
@@ -46,12 +46,12 @@ function collect(path: string): void {
     // Private fields make a class incompatible with its copy in another package. The client of an embedded cluster,
     // which the server's package declares, could then not be passed to code that uses `quorate-client`.
     .replace(/^ *#private;\n/gm, '');
-  files.set(path, withPortableBuffer(text, toRoot));
+  files.set(path, withPortableBuffer(text, toRoot).replaceAll(/\.ts(?=['"])/g, '.js'));
   for (const [, specifier] of emitted.replace(API_IMPORT, '').matchAll(SPECIFIER)) {
     const target = posix.join(dirname(path), specifier!);
     if (!specifier!.startsWith('.') || target.startsWith('..'))
       throw new Error(`the declarations in ${path} depend on ${specifier}, which is not in the client's package`);
-    collect(target.replace(/\.js$/, '.d.ts'));
+    collect(target.replace(/\.ts$/, '.d.ts'));
   }
 }
 
@@ -62,7 +62,7 @@ async function expandApiTypes(): Promise<string> {
   );
   writeChanged(source, [EXPAND, ...constants].join('\n'));
   const flags = '--ignoreConfig --declaration --emitDeclarationOnly --skipLibCheck --exactOptionalPropertyTypes';
-  await tsc(source, ...`${flags} --strict --module nodenext --lib es2023 --types node`.split(' '));
+  await tsc(source, ...`${flags} --strict --module nodenext --lib esnext --types node`.split(' '));
   const text = readFileSync(join(EMITTED, 'expanded.d.ts'), 'utf8')
     .replace(/^export declare const (\w+):/gm, 'export type $1 =')
     .replace(/import\("[^"]+"\)\.(\w+)/g, (reference, name: string) => (apiTypes.has(name) ? name : reference));
@@ -78,6 +78,4 @@ collect('index.d.ts');
 files.set('api.d.ts', await expandApiTypes());
 files.set('buffer.d.ts', readFileSync(join(import.meta.dirname, 'buffer-type.d.ts'), 'utf8'));
 
-// ESM can import the declarations of CommonJS, but not the other way round.
-for (const [path, text] of files) writeChanged(join(PACKAGE, 'cjs', path), text);
-writeChanged(join(PACKAGE, 'index.d.ts'), "export * from './cjs/index.js';\n");
+for (const [path, text] of files) writeChanged(join(PACKAGE, path), text);

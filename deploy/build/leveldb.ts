@@ -11,8 +11,8 @@ import { createRequire } from 'node:module';
 import { dirname, join, relative } from 'node:path';
 import { applyPatch, parsePatch } from 'diff';
 import { build } from 'esbuild';
-import { LICENSES_FILE, licensesOf } from './licenses.js';
-import { writeChanged } from './write-changed.js';
+import { LICENSES_FILE, licensesOf } from './licenses.ts';
+import { writeChanged } from './write-changed.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const OUT = join(ROOT, 'dist/leveldb');

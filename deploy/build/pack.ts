@@ -8,7 +8,7 @@ import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } f
 import { tmpdir } from 'node:os';
 import { join, posix, resolve } from 'node:path';
 import root from '../../package.json' with { type: 'json' };
-import { bundledPackages } from './licenses.js';
+import { bundledPackages } from './licenses.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const OUT = resolve(process.argv[2] ?? 'release');
@@ -40,7 +40,7 @@ function stageServer(): string {
   const paths = ['dist', 'deploy', ...DOCUMENTS, 'package-lock.json', '.npmrc'];
   const directory = stage('quorate', Object.fromEntries(paths.map((path) => [path, path])));
   const { packages } = JSON.parse(readFileSync(join(ROOT, 'package-lock.json'), 'utf8'));
-  const { scripts, devDependencies, overrides, allowScripts, ...published } = root;
+  const { scripts, devDependencies, allowScripts, ...published } = root;
   writeJson(join(directory, 'package.json'), {
     ...published,
     // Compiles the patched LevelDB on a system for which the package has no binary.

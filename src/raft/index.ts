@@ -1,9 +1,9 @@
 /** Multi-group Raft: the entry point for `shardctrl` and `kv`. See docs/design/raft.md. */
-export * from './core/index.js';
-export { DURATION_BOUNDS_MS, DurationHistogram } from './duration-histogram.js';
-export * from './log/index.js';
-export { every } from './periodic.js';
-export type * from './ports.js';
-export { Channel } from './ports.js';
-export * from './runtime/index.js';
-export * from './transport/index.js';
+export * from './core/index.ts';
+export { DURATION_BOUNDS_MS, DurationHistogram } from './duration-histogram.ts';
+export * from './log/index.ts';
+export { every } from './periodic.ts';
+export type * from './ports.ts';
+export { Channel } from './ports.ts';
+export * from './runtime/index.ts';
+export * from './transport/index.ts';

@@ -2,7 +2,7 @@
  * Runs all periodic tasks of a clock from one timer. Waking the process costs more than most of these tasks do, so
  * separate timers would keep an idle node busy.
  */
-import type { Clock, Timer } from './ports.js';
+import type { Clock, Timer } from './ports.ts';
 
 /** @param lateMs by how much the timer was late, because the process was busy or did not run */
 type Work = (lateMs: number) => unknown;

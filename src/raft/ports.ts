@@ -3,8 +3,8 @@
  * these ports, so the simulator can replace it.
  */
 
-import type { Entry, GroupId, HardState, Index, Member, NodeId, SnapshotMeta, Term } from './core/index.js';
-import type { DurationHistogram } from './duration-histogram.js';
+import type { Entry, GroupId, HardState, Index, Member, NodeId, SnapshotMeta, Term } from './core/index.ts';
+import type { DurationHistogram } from './duration-histogram.ts';
 
 export interface Timer {
   cancel(): void;

@@ -1,6 +1,6 @@
 /** Reads ranges from rows in memory, alone or on top of an engine. */
-import { asBuffer, compareBytes } from './byte-reader.js';
-import type { EngineOp, EngineRange, EngineRow, EngineSnapshot } from './ports.js';
+import { asBuffer, compareBytes } from './byte-reader.ts';
+import type { EngineOp, EngineRange, EngineRow, EngineSnapshot } from './ports.ts';
 
 export interface Row {
   readonly key: Buffer;

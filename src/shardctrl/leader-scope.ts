@@ -3,13 +3,13 @@
  * proposals and timers through it, so that a deposed leader sends nothing more and ignores late responses.
  */
 
-import type { Clock, DurationHistogram, EventSink, Timer } from '../raft/index.js';
-import { DRIVER_DEFAULTS, type DriverSettings } from './model/driver-settings.js';
-import { isFinished, type PlanId, type PlanState } from './model/plan.js';
-import { type ShardPort, ShardUnavailable } from './model/shard-port.js';
-import type { ControllerCommand } from './state/commands/registry.js';
-import type { ControllerResult } from './state/commands/result.js';
-import type { ControllerPort, DriverTracer } from './state/driver-ports.js';
+import type { Clock, DurationHistogram, EventSink, Timer } from '../raft/index.ts';
+import { DRIVER_DEFAULTS, type DriverSettings } from './model/driver-settings.ts';
+import { isFinished, type PlanId, type PlanState } from './model/plan.ts';
+import { type ShardPort, ShardUnavailable } from './model/shard-port.ts';
+import type { ControllerCommand } from './state/commands/registry.ts';
+import type { ControllerResult } from './state/commands/result.ts';
+import type { ControllerPort, DriverTracer } from './state/driver-ports.ts';
 
 /** Unwinds a task whose scope has ended. */
 class ScopeEnded extends Error {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { outcomeOfTests } from '../../.ci/outcome.js';
-import { fixedFiles, fullOnlyFiles, gateFiles, ROTATING_SHARES, testFiles } from '../../.ci/selection.js';
-import { pathsBelow } from '../support/repository.js';
+import { outcomeOfTests } from '../../.ci/outcome.ts';
+import { fixedFiles, fullOnlyFiles, gateFiles, ROTATING_SHARES, testFiles } from '../../.ci/selection.ts';
+import { pathsBelow } from '../support/repository.ts';
 
 describe("the gate's test files", () => {
   const files = testFiles();

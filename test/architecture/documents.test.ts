@@ -3,7 +3,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it } from 'vitest';
 import root from '../../package.json' with { type: 'json' };
-import { pathsBelow, readRepositoryFile as read } from '../support/repository.js';
+import { pathsBelow, readRepositoryFile as read } from '../support/repository.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const files = [...readdirSync(ROOT), ...['src', 'test', 'deploy', 'docs', 'examples'].flatMap(pathsBelow)];

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';
 import { parseSync, Visitor } from 'oxc-parser';
 import { expect, it } from 'vitest';
-import { pathsBelow } from '../support/repository.js';
+import { pathsBelow } from '../support/repository.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 
@@ -30,7 +30,7 @@ const LAYERS = {
 /** The only modules that may do I/O or use real time and randomness. All others get these through ports. */
 const ADAPTERS = [
   /^src\/(file-system|node-internals)\.ts$/,
-  /^src\/raft\/log\/(.*\/)?(node-log-files|worker-log-storage|free-buffer|log-worker|directory-lock)\.ts$/,
+  /^src\/raft\/log\/(.*\/)?(node-log-files|worker-log-storage|log-worker|directory-lock)\.ts$/,
   /^src\/raft\/transport\//,
   /^src\/kv\/telemetry\/(stdout-logger|traces\/otlp-export)\.ts$/,
   /^src\/kv\/tools\/import\/(redis-connection|source-clock)\.ts$/,
@@ -58,7 +58,7 @@ function scan(file: string): { file: string; text: string; imports: string[]; ca
   const onImport = ({ source }: { source: object | null }): void => {
     if (source === null || !('value' in source)) return;
     const name = String(source.value);
-    imports.push(name.startsWith('.') ? posix.join(dirname(file), name).replace(/\.js$/, '.ts') : name);
+    imports.push(name.startsWith('.') ? posix.join(dirname(file), name) : name);
   };
   const onCall = ({ start, end }: { start: number; end: number }): void => void calls.push(text.slice(start, end));
   new Visitor({
@@ -150,7 +150,7 @@ it('lets the chaos harness use nothing of the server, and loads it only for its 
   expect(importsWhere((from, to) => !inChaos(from) && inChaos(to))).toEqual([
     'src/kv/cli/commands/chaos.ts -> src/kv/cli/chaos/run-chaos.ts',
   ]);
-  expect(readFileSync(join(ROOT, 'src/kv/cli/commands/chaos.ts'), 'utf8')).toContain("import('../chaos/run-chaos.js')");
+  expect(readFileSync(join(ROOT, 'src/kv/cli/commands/chaos.ts'), 'utf8')).toContain("import('../chaos/run-chaos.ts')");
 });
 
 it('does I/O only in adapters', () => {

@@ -2,8 +2,8 @@
 import { satisfies } from 'semver';
 import { expect, it } from 'vitest';
 import root from '../../package.json' with { type: 'json' };
-import { readRepositoryFile } from '../support/repository.js';
-import { walkIn } from '../support/walks.js';
+import { readRepositoryFile } from '../support/repository.ts';
+import { walkIn } from '../support/walks.ts';
 
 const README = readRepositoryFile('README.md');
 

@@ -1,13 +1,13 @@
 /** `npm run bench -- backup`: measures the time and memory of the commands for a single backup and for a day's chain. */
 import { join } from 'node:path';
-import { S3Target } from '../../src/kv/tools/backup/archive/s3-target.js';
-import { readFlags, someOf, whole } from '../command-line.js';
-import { LocalCluster } from '../e2e/support/local-cluster.js';
-import { measureCli } from '../e2e/support/measured-cli.js';
-import { hasSeaweed, startSeaweed } from '../e2e/support/seaweed.js';
-import { chainKey, writeLongChain } from '../support/long-chain.js';
-import { mib } from './support/output.js';
-import { fillWithPuts } from './support/workload.js';
+import { S3Target } from '../../src/kv/tools/backup/archive/s3-target.ts';
+import { readFlags, someOf, whole } from '../command-line.ts';
+import { LocalCluster } from '../e2e/support/local-cluster.ts';
+import { measureCli } from '../e2e/support/measured-cli.ts';
+import { hasSeaweed, startSeaweed } from '../e2e/support/seaweed.ts';
+import { chainKey, writeLongChain } from '../support/long-chain.ts';
+import { mib } from './support/output.ts';
+import { fillWithPuts } from './support/workload.ts';
 
 const { keys, points, changes, parts } = readFlags(
   { script: 'bench backup', about: 'Measure a single backup, and a chain of restore points in S3.' },

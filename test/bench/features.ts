@@ -1,13 +1,13 @@
 /** `npm run bench -- features`: measures batches, transactions, watch and the client, each relative to a plain PUT. */
 import { get } from 'node:http';
 import { build } from 'hdr-histogram-js';
-import { QuorateClient } from '../../src/kv/client/index.js';
-import { readFlags, whole } from '../command-line.js';
-import { LocalCluster } from '../e2e/support/local-cluster.js';
-import { CHECKOUT, runClientLoad } from './support/client-load.js';
-import { buildIn } from './support/cluster.js';
-import { compare } from './support/compare.js';
-import { httpRequest, type LoadResult, runLoad } from './support/http-load.js';
+import { QuorateClient } from '../../src/kv/client/index.ts';
+import { readFlags, whole } from '../command-line.ts';
+import { LocalCluster } from '../e2e/support/local-cluster.ts';
+import { CHECKOUT, runClientLoad } from './support/client-load.ts';
+import { buildIn } from './support/cluster.ts';
+import { compare } from './support/compare.ts';
+import { httpRequest, type LoadResult, runLoad } from './support/http-load.ts';
 
 const KEYS = 20_000;
 const WATCHERS = 1_000;

@@ -1,11 +1,11 @@
 /** `npm run bench -- flood`: overloads a small cluster, and measures how it recovers. Exits with 1 if it is harmed. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { QuorateClient } from '../../src/kv/client/index.js';
-import { readFlags, whole } from '../command-line.js';
-import { CHECKOUT } from './support/client-load.js';
-import { buildIn, withCluster } from './support/cluster.js';
-import { Flood } from './support/flood.js';
-import { figure, MACHINE, print, seconds, stopwatch } from './support/output.js';
+import type { QuorateClient } from '../../src/kv/client/index.ts';
+import { readFlags, whole } from '../command-line.ts';
+import { CHECKOUT } from './support/client-load.ts';
+import { buildIn, withCluster } from './support/cluster.ts';
+import { Flood } from './support/flood.ts';
+import { figure, MACHINE, print, seconds, stopwatch } from './support/output.ts';
 
 const NORMAL = { clients: 32, valueBytes: 100, keys: 2_000, prefix: 'normal/' };
 const NORMAL_MS = 4_000;

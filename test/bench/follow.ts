@@ -3,16 +3,16 @@ import { execFile } from 'node:child_process';
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { readFlags, whole } from '../command-line.js';
-import { startFollower } from '../e2e/support/follower.js';
-import { LocalCluster } from '../e2e/support/local-cluster.js';
-import { PROGRAM } from '../e2e/support/program.js';
-import { alternate, rangeOf, ratioOf } from './support/compare.js';
-import { type LoadOptions, runLoad } from './support/http-load.js';
-import { figure, mib, print, times } from './support/output.js';
-import { memoryOf, pidOf, whenIdle } from './support/process-usage.js';
-import { fill, randomKey, randomValue, scheduled, uniformLoad } from './support/workload.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { readFlags, whole } from '../command-line.ts';
+import { startFollower } from '../e2e/support/follower.ts';
+import { LocalCluster } from '../e2e/support/local-cluster.ts';
+import { PROGRAM } from '../e2e/support/program.ts';
+import { alternate, rangeOf, ratioOf } from './support/compare.ts';
+import { type LoadOptions, runLoad } from './support/http-load.ts';
+import { figure, mib, print, times } from './support/output.ts';
+import { memoryOf, pidOf, whenIdle } from './support/process-usage.ts';
+import { fill, randomKey, randomValue, scheduled, uniformLoad } from './support/workload.ts';
 
 const { keys, rounds, seconds } = readFlags(
   { script: 'bench follow', about: 'Measure the cost of a continuous backup.' },

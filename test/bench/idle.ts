@@ -4,12 +4,12 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ClusterView } from '../../src/kv/client/index.js';
-import { readFlags, whole } from '../command-line.js';
-import { LocalCluster, until } from '../e2e/support/local-cluster.js';
-import { mib } from './support/output.js';
-import { cpuShares, memoryOf, pidOf } from './support/process-usage.js';
-import { IS_TINY } from './support/tiny.js';
+import type { ClusterView } from '../../src/kv/client/index.ts';
+import { readFlags, whole } from '../command-line.ts';
+import { LocalCluster, until } from '../e2e/support/local-cluster.ts';
+import { mib } from './support/output.ts';
+import { cpuShares, memoryOf, pidOf } from './support/process-usage.ts';
+import { IS_TINY } from './support/tiny.ts';
 
 const flags = readFlags(
   { script: 'bench idle', about: 'Measure the CPU and memory usage of three idle nodes.' },

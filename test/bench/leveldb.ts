@@ -1,13 +1,13 @@
 /** `npm run bench -- leveldb`: compares a cluster on the patched LevelDB with one on the published build. */
 import { readFileSync } from 'node:fs';
-import { readFlags, whole } from '../command-line.js';
-import type { LocalCluster } from '../e2e/support/local-cluster.js';
-import { withCluster } from './support/cluster.js';
-import { alternate, type Pair, rangeOf, ratioOf } from './support/compare.js';
-import { runLoad } from './support/http-load.js';
-import { figure, MACHINE, mib, print, times } from './support/output.js';
-import { cpuTimeMs, memoryOf, pidOf, whenIdle } from './support/process-usage.js';
-import { fill, READ_SHARES, uniformLoad } from './support/workload.js';
+import { readFlags, whole } from '../command-line.ts';
+import type { LocalCluster } from '../e2e/support/local-cluster.ts';
+import { withCluster } from './support/cluster.ts';
+import { alternate, type Pair, rangeOf, ratioOf } from './support/compare.ts';
+import { runLoad } from './support/http-load.ts';
+import { figure, MACHINE, mib, print, times } from './support/output.ts';
+import { cpuTimeMs, memoryOf, pidOf, whenIdle } from './support/process-usage.ts';
+import { fill, READ_SHARES, uniformLoad } from './support/workload.ts';
 
 const SETTLE_MS = 60_000;
 

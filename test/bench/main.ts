@@ -1,6 +1,6 @@
 /** `npm run bench -- [SUBCOMMAND] [options]`: runs one benchmark. Exits with 2 on a usage error. */
-import { DEFAULT_SUBCOMMAND, SUBCOMMANDS } from './subcommands.js';
-import { IS_TINY } from './support/tiny.js';
+import { DEFAULT_SUBCOMMAND, SUBCOMMANDS } from './subcommands.ts';
+import { IS_TINY } from './support/tiny.ts';
 
 const USAGE = [
   'npm run bench -- [SUBCOMMAND] [options]\n',
@@ -18,7 +18,7 @@ if (args[0] === '--help' || args[0] === '-h') {
   const { module, tiny } = SUBCOMMANDS[name!]!;
   // The last value of an option counts, so the caller's options override those of `--tiny`.
   process.argv.push(...(IS_TINY ? tiny.split(' ') : []), ...options);
-  await import(`./${module}.js`);
+  await import(`./${module}.ts`);
 } else {
   console.error(`bench: unknown subcommand ${name}\n\n${USAGE}`);
   process.exitCode = 2;

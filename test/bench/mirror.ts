@@ -2,14 +2,14 @@
 import { execFile, spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { readFlags, whole } from '../command-line.js';
-import { startFollower } from '../e2e/support/follower.js';
-import { LocalCluster } from '../e2e/support/local-cluster.js';
-import { PROGRAM } from '../e2e/support/program.js';
-import { alternate } from './support/compare.js';
-import { runLoad } from './support/http-load.js';
-import { figure, print } from './support/output.js';
-import { fill, scheduled, uniformLoad } from './support/workload.js';
+import { readFlags, whole } from '../command-line.ts';
+import { startFollower } from '../e2e/support/follower.ts';
+import { LocalCluster } from '../e2e/support/local-cluster.ts';
+import { PROGRAM } from '../e2e/support/program.ts';
+import { alternate } from './support/compare.ts';
+import { runLoad } from './support/http-load.ts';
+import { figure, print } from './support/output.ts';
+import { fill, scheduled, uniformLoad } from './support/workload.ts';
 
 const { keys, rounds, seconds, rate } = readFlags(
   { script: 'bench mirror', about: 'Measure the speed of a mirror, and the latency that it adds at the source.' },

@@ -1,10 +1,10 @@
 /** `npm run bench -- overhead`: compares a secure cluster with an open one, and this build with another. */
-import { QuorateClient } from '../../src/kv/client/index.js';
-import { readFlags, whole } from '../command-line.js';
-import { LocalCluster } from '../e2e/support/local-cluster.js';
-import { buildIn } from './support/cluster.js';
-import { compare } from './support/compare.js';
-import { httpRequest, runLoad } from './support/http-load.js';
+import { QuorateClient } from '../../src/kv/client/index.ts';
+import { readFlags, whole } from '../command-line.ts';
+import { LocalCluster } from '../e2e/support/local-cluster.ts';
+import { buildIn } from './support/cluster.ts';
+import { compare } from './support/compare.ts';
+import { httpRequest, runLoad } from './support/http-load.ts';
 
 const KEYS = 5_000;
 const BODIES = { PUT: 'v'.repeat(100), GET: '' };

@@ -1,9 +1,9 @@
 /** `npm run bench -- redis`: what large collections and scripts cost, relative to simpler commands in the same run. */
 
-import { type Resp, RespClient } from '../../src/kv/chaos/support/resp-client.js';
-import { readFlags, whole } from '../command-line.js';
-import { withCluster } from './support/cluster.js';
-import { figure, MACHINE, print, times } from './support/output.js';
+import { type Resp, RespClient } from '../../src/kv/chaos/support/resp-client.ts';
+import { readFlags, whole } from '../command-line.ts';
+import { withCluster } from './support/cluster.ts';
+import { figure, MACHINE, print, times } from './support/output.ts';
 
 const flags = readFlags(
   {

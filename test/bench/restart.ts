@@ -3,10 +3,10 @@
  * kills and restarts all nodes, and measures the time until they listen and until every group has a leader. Set
  * `E2E_PROGRAM` to measure another build.
  */
-import { readFlags, whole } from '../command-line.js';
-import { keyOfShard, keysNamed } from '../e2e/support/keys.js';
-import { Load } from '../e2e/support/load.js';
-import { LocalCluster, type LocalNode, until } from '../e2e/support/local-cluster.js';
+import { readFlags, whole } from '../command-line.ts';
+import { keyOfShard, keysNamed } from '../e2e/support/keys.ts';
+import { Load } from '../e2e/support/load.ts';
+import { LocalCluster, type LocalNode, until } from '../e2e/support/local-cluster.ts';
 
 const flags = readFlags(
   { script: 'bench restart', about: 'Measure recovery time after kill -9 of a leader and of all nodes.' },

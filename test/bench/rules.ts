@@ -2,16 +2,16 @@
  * `npm run bench -- rules`: measures logs and bounded counters beside their nearest equivalents in etcd, and the
  * comparison of a range beside a plain transaction. Exits with 1 if a call to Quorate fails.
  */
-import { QuorateClient } from '../../src/kv/client/index.js';
-import { readFlags, someOf, valued, whole } from '../command-line.js';
-import { checkEtcd } from './comparison/etcd.js';
-import { buildGenerator, etcdLauncher, type Job, type System, withSystems } from './comparison/systems.js';
-import { runClientLoad } from './support/client-load.js';
-import { waitFor, withCluster } from './support/cluster.js';
-import { alternate, medianBy, rangeOf, ratioOf } from './support/compare.js';
-import { Latencies, type LoadResult } from './support/http-load.js';
-import { figure, MACHINE, print, times } from './support/output.js';
-import { CLIENTS, randomValue } from './support/workload.js';
+import { QuorateClient } from '../../src/kv/client/index.ts';
+import { readFlags, someOf, valued, whole } from '../command-line.ts';
+import { checkEtcd } from './comparison/etcd.ts';
+import { buildGenerator, etcdLauncher, type Job, type System, withSystems } from './comparison/systems.ts';
+import { runClientLoad } from './support/client-load.ts';
+import { waitFor, withCluster } from './support/cluster.ts';
+import { alternate, medianBy, rangeOf, ratioOf } from './support/compare.ts';
+import { Latencies, type LoadResult } from './support/http-load.ts';
+import { figure, MACHINE, print, times } from './support/output.ts';
+import { CLIENTS, randomValue } from './support/workload.ts';
 
 const SHARDS = 3;
 const TAGS = 1_000;

@@ -9,11 +9,11 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { QuorateClient } from '../../src/kv/client/index.js';
-import { launchBrowser } from '../e2e/support/browser.js';
-import { ConsoleTab } from '../e2e/support/console-tab.js';
-import { LocalCluster, until } from '../e2e/support/local-cluster.js';
-import { PROGRAM } from '../e2e/support/program.js';
+import { QuorateClient } from '../../src/kv/client/index.ts';
+import { launchBrowser } from '../e2e/support/browser.ts';
+import { ConsoleTab } from '../e2e/support/console-tab.ts';
+import { LocalCluster, until } from '../e2e/support/local-cluster.ts';
+import { PROGRAM } from '../e2e/support/program.ts';
 
 const KEYS = 24_000;
 const CALLERS = 8;

@@ -1,11 +1,11 @@
 /** `npm run bench -- reads`: measures atomic list pages and read-only transactions. */
-import { QuorateClient } from '../../src/kv/client/index.js';
-import { readFlags, whole } from '../command-line.js';
-import { LocalCluster } from '../e2e/support/local-cluster.js';
-import { CHECKOUT } from './support/client-load.js';
-import { buildIn } from './support/cluster.js';
-import { compare } from './support/compare.js';
-import { httpRequest, type LoadResult, runLoad } from './support/http-load.js';
+import { QuorateClient } from '../../src/kv/client/index.ts';
+import { readFlags, whole } from '../command-line.ts';
+import { LocalCluster } from '../e2e/support/local-cluster.ts';
+import { CHECKOUT } from './support/client-load.ts';
+import { buildIn } from './support/cluster.ts';
+import { compare } from './support/compare.ts';
+import { httpRequest, type LoadResult, runLoad } from './support/http-load.ts';
 
 const KEYS = 2_000;
 const READERS = 32;

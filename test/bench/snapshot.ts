@@ -3,14 +3,14 @@
  * latency and peak memory. `resident` includes mapped files; `own` excludes them.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { readFlags, share, whole } from '../command-line.js';
-import type { LocalCluster, LocalNode } from '../e2e/support/local-cluster.js';
-import { withCluster } from './support/cluster.js';
-import { type LoadOptions, type LoadResult, runLoad, withLoad } from './support/http-load.js';
-import { addMember, fillWithData, joinNode } from './support/new-member.js';
-import { mib, printLoad } from './support/output.js';
-import { type Memory, pidOf, watchMemory, whenIdle } from './support/process-usage.js';
-import { fill, scheduled, uniformLoad } from './support/workload.js';
+import { readFlags, share, whole } from '../command-line.ts';
+import type { LocalCluster, LocalNode } from '../e2e/support/local-cluster.ts';
+import { withCluster } from './support/cluster.ts';
+import { type LoadOptions, type LoadResult, runLoad, withLoad } from './support/http-load.ts';
+import { addMember, fillWithData, joinNode } from './support/new-member.ts';
+import { mib, printLoad } from './support/output.ts';
+import { type Memory, pidOf, watchMemory, whenIdle } from './support/process-usage.ts';
+import { fill, scheduled, uniformLoad } from './support/workload.ts';
 
 const flags = readFlags(
   { script: 'bench snapshot', about: 'Measure a snapshot transfer to a new member under client load.' },

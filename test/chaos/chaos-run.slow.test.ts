@@ -2,10 +2,10 @@
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { runChaos } from '../../src/kv/chaos/index.js';
-import { EXIT } from '../../src/kv/chaos/report/verdict.js';
-import type { Workload, WorkloadRun } from '../../src/kv/chaos/workloads/workload.js';
-import { temporaryDirectory } from '../support/temporary-directory.js';
+import { runChaos } from '../../src/kv/chaos/index.ts';
+import { EXIT } from '../../src/kv/chaos/report/verdict.ts';
+import type { Workload, WorkloadRun } from '../../src/kv/chaos/workloads/workload.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const VIEW = {
   cluster_id: 'c',

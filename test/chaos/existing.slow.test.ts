@@ -2,11 +2,11 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { EXIT } from '../../src/kv/chaos/report/verdict.js';
-import { type LocalCluster, until } from '../e2e/support/local-cluster.js';
-import { clusterForTest, outputOf } from '../e2e/support/test-cluster.js';
-import { temporaryDirectory } from '../support/temporary-directory.js';
-import { chaos, eventsIn, RELAXED, startChaos } from './run-command.js';
+import { EXIT } from '../../src/kv/chaos/report/verdict.ts';
+import { type LocalCluster, until } from '../e2e/support/local-cluster.ts';
+import { clusterForTest, outputOf } from '../e2e/support/test-cluster.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { chaos, eventsIn, RELAXED, startChaos } from './run-command.ts';
 
 /** Includes a key that looks like one of another run. */
 const KEYS = ['chaos/1-other/key', ...Array.from({ length: 500 }, (_, i) => `users/${i}`)];

@@ -2,12 +2,12 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { EXIT } from '../../src/kv/chaos/report/verdict.js';
-import { until } from '../../src/kv/chaos/support/until.js';
-import { WORKLOADS } from '../../src/kv/chaos/workloads/registry.js';
-import { temporaryDirectory } from '../support/temporary-directory.js';
-import { walkIn } from '../support/walks.js';
-import { chaos, eventsIn, RELAXED, startChaos } from './run-command.js';
+import { EXIT } from '../../src/kv/chaos/report/verdict.ts';
+import { until } from '../../src/kv/chaos/support/until.ts';
+import { WORKLOADS } from '../../src/kv/chaos/workloads/registry.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { walkIn } from '../support/walks.ts';
+import { chaos, eventsIn, RELAXED, startChaos } from './run-command.ts';
 
 function readProc(pid: string, name: string): string {
   try {

@@ -1,9 +1,9 @@
 /** Runs the built `quorate chaos` as a child process. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { PROGRAM } from '../e2e/support/program.js';
-import { cleanEnvironment } from '../kv/cli/run-cli.js';
-import { Child } from '../support/child.js';
+import { PROGRAM } from '../e2e/support/program.ts';
+import { cleanEnvironment } from '../kv/cli/run-cli.ts';
+import { Child } from '../support/child.ts';
 
 /** The recovery limit is relaxed, because the machine may be loaded. */
 export const RELAXED = '--limit=60s';

@@ -1,9 +1,9 @@
 /** Tests the list and counter models. */
 import { describe, expect, it } from 'vitest';
-import { appendModel, counterModel } from '../../src/kv/chaos/checker/append-model.js';
-import { HistoryRecorder, type Operation } from '../../src/kv/chaos/checker/history.js';
-import { checkLinearizable } from '../../src/kv/chaos/checker/linearizability.js';
-import { parseDiagram } from './history-diagram.js';
+import { appendModel, counterModel } from '../../src/kv/chaos/checker/append-model.ts';
+import { HistoryRecorder, type Operation } from '../../src/kv/chaos/checker/history.ts';
+import { checkLinearizable } from '../../src/kv/chaos/checker/linearizability.ts';
+import { parseDiagram } from './history-diagram.ts';
 
 const comma = appendModel((value) => (value === '-' ? [] : value.split(',')));
 const message = (history: readonly Operation[], model: typeof comma | typeof counterModel): string | null => {

@@ -2,9 +2,9 @@
  * Reference checker that tries every order consistent with real time, without caching or pruning. As in the store, the
  * first applied attempt of an idempotent write determines the response to all its retries.
  */
-import type { Operation, Outcome } from '../../src/kv/chaos/checker/history.js';
-import { mergeOutcomes, sameRequest } from '../../src/kv/chaos/checker/idempotent-retries.js';
-import { INVALID_STEP, type Model, type Step } from '../../src/kv/chaos/checker/model.js';
+import type { Operation, Outcome } from '../../src/kv/chaos/checker/history.ts';
+import { mergeOutcomes, sameRequest } from '../../src/kv/chaos/checker/idempotent-retries.ts';
+import { INVALID_STEP, type Model, type Step } from '../../src/kv/chaos/checker/model.ts';
 
 /** Checks the history of one key in factorial time. */
 export function isLinearizable<State>(model: Model<State>, history: readonly Operation[]): boolean {

@@ -1,13 +1,13 @@
 /** Compares the checker with brute force on valid, mutated and random histories. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { appendModel, counterModel } from '../../src/kv/chaos/checker/append-model.js';
-import { type Condition, describeOperation, type Operation, type Outcome } from '../../src/kv/chaos/checker/history.js';
-import { checkLinearizable } from '../../src/kv/chaos/checker/linearizability.js';
-import type { Model } from '../../src/kv/chaos/checker/model.js';
-import { registerModel } from '../../src/kv/chaos/checker/register-model.js';
-import { isLinearizable } from './brute-force.js';
-import { generateHistory } from './history-generator.js';
+import { appendModel, counterModel } from '../../src/kv/chaos/checker/append-model.ts';
+import { type Condition, describeOperation, type Operation, type Outcome } from '../../src/kv/chaos/checker/history.ts';
+import { checkLinearizable } from '../../src/kv/chaos/checker/linearizability.ts';
+import type { Model } from '../../src/kv/chaos/checker/model.ts';
+import { registerModel } from '../../src/kv/chaos/checker/register-model.ts';
+import { isLinearizable } from './brute-force.ts';
+import { generateHistory } from './history-generator.ts';
 
 const SEED = 20_171;
 
@@ -172,9 +172,9 @@ const renamed = (outcome: Outcome): Outcome =>
   outcome.kind === 'found' ? { ...outcome, value: Number(outcome.value.slice(1)) % 2 === 0 ? 'even' : 'odd' } : outcome;
 
 describe('checkLinearizable agrees with brute force', () => {
-  it('on valid and mutated register histories', () => {
+  it('on valid and mutated register histories', async () => {
     const seen = { yes: 0, no: 0 };
-    fc.assert(
+    await fc.assert(
       fc.property(mutatedHistory, (history) => compare(registerModel, history, seen)),
       { seed: SEED, numRuns: 4_000 },
     );
@@ -182,10 +182,10 @@ describe('checkLinearizable agrees with brute force', () => {
     expect(seen.no).toBeGreaterThan(200);
   });
 
-  it('on random register histories with colliding values, revisions and idempotency keys', () => {
+  it('on random register histories with colliding values, revisions and idempotency keys', async () => {
     const seen = { yes: 0, no: 0 };
     const draft: fc.Arbitrary<Draft> = fc.oneof({ weight: 3, arbitrary: put }, remove, { weight: 3, arbitrary: get });
-    fc.assert(
+    await fc.assert(
       fc.property(randomHistory(draft), (history) => compare(registerModel, history, seen)),
       { seed: SEED, numRuns: 8_000 },
     );
@@ -193,7 +193,7 @@ describe('checkLinearizable agrees with brute force', () => {
     expect(seen.no).toBeGreaterThan(500);
   });
 
-  it('on random appends', () => {
+  it('on random appends', async () => {
     const seen = { yes: 0, no: 0 };
     const list = fc.array(letter, { maxLength: 3 }).map((elements) => JSON.stringify(elements));
     const base = { condition: fc.constant<Condition>({ kind: 'none' }), idempotencyKey: fc.constant(null) };
@@ -203,7 +203,7 @@ describe('checkLinearizable agrees with brute force', () => {
       fc.record({ ...base, kind: fc.constant('append'), value: letter, outcome: fc.oneof(after, lost) }),
       fc.record({ ...base, kind: fc.constant('get'), value: fc.constant(null), outcome: found }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(randomHistory(draft), (history) => compare(appendModel(), history, seen)),
       { seed: SEED, numRuns: 4_000 },
     );
@@ -211,7 +211,7 @@ describe('checkLinearizable agrees with brute force', () => {
     expect(seen.no).toBeGreaterThan(500);
   });
 
-  it('on random additions', () => {
+  it('on random additions', async () => {
     const seen = { yes: 0, no: 0 };
     const number = (min: number): fc.Arbitrary<string> => fc.integer({ min, max: 3 }).map(String);
     const base = { condition: fc.constant<Condition>({ kind: 'none' }), idempotencyKey: fc.constant(null) };
@@ -222,7 +222,7 @@ describe('checkLinearizable agrees with brute force', () => {
         fc.record({ ...base, kind: fc.constant('add'), value: number(least), outcome: fc.oneof(after, lost) }),
         fc.record({ ...base, kind: fc.constant('get'), value: fc.constant(null), outcome: found }),
       );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(randomHistory(draft(1)), randomHistory(draft(-1))), (history) =>
         compare(counterModel, history, seen),
       ),

@@ -9,7 +9,7 @@
  *   request  = (put k v | get k | delete k | append k v | add k n) [if=5 | if=* | if-none=*] [id=x]
  *   response = (stored | deleted | missing | refused | <value>) [<revision> | none] [v<version>]
  */
-import type { Condition, Operation, OperationKind, Outcome } from '../../src/kv/chaos/checker/history.js';
+import type { Condition, Operation, OperationKind, Outcome } from '../../src/kv/chaos/checker/history.ts';
 
 const OPERATION = /\[(?<request>[^\]→]*)→(?<answer>[^\]?]*)(?<end>[\]?])/g;
 

@@ -2,7 +2,7 @@
  * Generates linearizable histories by running a correct register under a seeded schedule. Some responses are lost, and
  * some of those writes are applied late or never.
  */
-import type { Condition, Operation, Outcome } from '../../src/kv/chaos/checker/history.js';
+import type { Condition, Operation, Outcome } from '../../src/kv/chaos/checker/history.ts';
 
 export interface GeneratorOptions {
   readonly seed: number;

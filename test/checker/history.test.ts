@@ -1,9 +1,9 @@
 /** Tests recording, validation and serialization of histories. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { assertHistory, HistoryRecorder, type Operation } from '../../src/kv/chaos/checker/history.js';
-import { HistoryFormatError, readHistory, writeHistory } from '../../src/kv/chaos/checker/history-file.js';
-import { generateHistory } from './history-generator.js';
+import { assertHistory, HistoryRecorder, type Operation } from '../../src/kv/chaos/checker/history.ts';
+import { HistoryFormatError, readHistory, writeHistory } from '../../src/kv/chaos/checker/history-file.ts';
+import { generateHistory } from './history-generator.ts';
 
 const invocation = { client: 'a', kind: 'put', key: 'k', value: 'v' } as const;
 const HEAD = '{"format":"quorate-history","version":1}';
@@ -75,7 +75,7 @@ describe('assertHistory', () => {
 });
 
 describe('history file', () => {
-  it('round-trips generated histories', { tags: 'slow' }, () => {
+  it('round-trips generated histories', { tags: 'slow' }, async () => {
     const options = fc.record({
       seed: fc.nat(),
       keys: fc.constant(3),
@@ -84,7 +84,7 @@ describe('history file', () => {
       revisions: fc.boolean(),
       unknown: fc.constantFrom(0, 0.4),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(options, (each) => {
         const history = generateHistory(each);
         expect(readHistory(writeHistory(history))).toEqual(history);

@@ -1,11 +1,11 @@
 /** Tests the checker's cost on large histories and its step limit. */
 import { describe, expect, it } from 'vitest';
-import { checkHistory } from '../../src/kv/chaos/checker/check-history.js';
-import { HistoryRecorder, type Operation } from '../../src/kv/chaos/checker/history.js';
-import { checkLinearizable } from '../../src/kv/chaos/checker/linearizability.js';
-import { registerModel } from '../../src/kv/chaos/checker/register-model.js';
-import { parseDiagram } from './history-diagram.js';
-import { type GeneratorOptions, generateHistory } from './history-generator.js';
+import { checkHistory } from '../../src/kv/chaos/checker/check-history.ts';
+import { HistoryRecorder, type Operation } from '../../src/kv/chaos/checker/history.ts';
+import { checkLinearizable } from '../../src/kv/chaos/checker/linearizability.ts';
+import { registerModel } from '../../src/kv/chaos/checker/register-model.ts';
+import { parseDiagram } from './history-diagram.ts';
+import { type GeneratorOptions, generateHistory } from './history-generator.ts';
 
 /** Makes a late read return an early value. */
 function withStaleRead(history: readonly Operation[]): { history: Operation[]; victim: Operation } {

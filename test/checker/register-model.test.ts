@@ -1,8 +1,8 @@
 /** Tests the register model against classic anomalies and unusual but legal histories. */
 import { describe, expect, it } from 'vitest';
-import { checkLinearizable, type Violation } from '../../src/kv/chaos/checker/linearizability.js';
-import { registerModel } from '../../src/kv/chaos/checker/register-model.js';
-import { parseDiagram } from './history-diagram.js';
+import { checkLinearizable, type Violation } from '../../src/kv/chaos/checker/linearizability.ts';
+import { registerModel } from '../../src/kv/chaos/checker/register-model.ts';
+import { parseDiagram } from './history-diagram.ts';
 
 function violationOf(diagram: string): Violation {
   const result = checkLinearizable(registerModel, parseDiagram(diagram));

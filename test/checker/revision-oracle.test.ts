@@ -1,8 +1,8 @@
 /** Tests the revision checks. */
 import { describe, expect, it } from 'vitest';
-import { checkRevisions } from '../../src/kv/chaos/checker/revision-oracle.js';
-import { parseDiagram } from './history-diagram.js';
-import { generateHistory } from './history-generator.js';
+import { checkRevisions } from '../../src/kv/chaos/checker/revision-oracle.ts';
+import { parseDiagram } from './history-diagram.ts';
+import { generateHistory } from './history-generator.ts';
 
 function violationOf(diagram: string): string | null {
   const result = checkRevisions(parseDiagram(diagram));

@@ -1,7 +1,7 @@
 /** Tests the strict serializability checker on the standard anomalies, and against an exhaustive search. */
 import { expect, it } from 'vitest';
-import { type Access, checkSerializable, type Transaction } from '../../src/kv/chaos/checker/serializability.js';
-import { SeededRandom } from '../../src/seeded-random.js';
+import { type Access, checkSerializable, type Transaction } from '../../src/kv/chaos/checker/serializability.ts';
+import { SeededRandom } from '../../src/seeded-random.ts';
 
 /** Parses `0-9 rx=a1 wy=b2 unknown`: call and return time, reads and writes with value and version, the outcome. */
 function parse(text: string, i: number): Transaction {

@@ -1,6 +1,6 @@
 /** Tests the search cache. */
 import { describe, expect, it } from 'vitest';
-import { VisitedConfigurations } from '../../src/kv/chaos/checker/visited-configurations.js';
+import { VisitedConfigurations } from '../../src/kv/chaos/checker/visited-configurations.ts';
 
 describe('VisitedConfigurations', () => {
   it('identifies a configuration by placed operations and state', () => {

@@ -11,7 +11,7 @@ import {
   type RecoveredGroup,
   type SnapshotRecord,
   term,
-} from '../../src/raft/index.js';
+} from '../../src/raft/index.ts';
 
 export interface LogFixture {
   open(): Promise<LogStorage>;

@@ -3,15 +3,14 @@ import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type LogStorage, openLogStorage } from '../../src/raft/index.js';
-import { NodeLogFiles } from '../../src/raft/log/node-log-files.js';
-import { SeededRandom } from '../../src/seeded-random.js';
-import { workerUrl } from '../raft/log/bundled-worker.js';
-import { systemClock } from '../raft/transport/system-clock.js';
-import { SimDisk } from '../support/disk.js';
-import { openInProcessLog } from '../support/in-process-log.js';
-import { SimLog } from '../support/sim-log.js';
-import { describeLogStorage, type LogFixture } from './log-storage.contract.js';
+import { type LogStorage, openLogStorage } from '../../src/raft/index.ts';
+import { NodeLogFiles } from '../../src/raft/log/node-log-files.ts';
+import { SeededRandom } from '../../src/seeded-random.ts';
+import { systemClock } from '../raft/transport/system-clock.ts';
+import { SimDisk } from '../support/disk.ts';
+import { openInProcessLog } from '../support/in-process-log.ts';
+import { SimLog } from '../support/sim-log.ts';
+import { describeLogStorage, type LogFixture } from './log-storage.contract.ts';
 
 const SEGMENT_BYTES = 16 * 1024;
 
@@ -25,9 +24,7 @@ async function realFixture(open: (directory: string) => Promise<LogStorage>): Pr
 }
 
 describeLogStorage('on a worker, real files', () =>
-  realFixture((directory) =>
-    openLogStorage({ directory, segmentBytes: SEGMENT_BYTES, zeroAheadBytes: 4096, workerUrl }),
-  ),
+  realFixture((directory) => openLogStorage({ directory, segmentBytes: SEGMENT_BYTES, zeroAheadBytes: 4096 })),
 );
 
 describeLogStorage('in process, real files', () =>

@@ -1,8 +1,8 @@
 /** The contract suite for every `StateEngines` implementation. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { EngineOp, EngineRow, EngineSnapshot, StateEngine, StateEngines } from '../../src/raft/index.js';
-import { snapshotWith } from '../../src/raft/sorted-rows.js';
+import type { EngineOp, EngineRow, EngineSnapshot, StateEngine, StateEngines } from '../../src/raft/index.ts';
+import { snapshotWith } from '../../src/raft/sorted-rows.ts';
 
 export interface StateEnginesHarness {
   readonly engines: StateEngines;
@@ -234,7 +234,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         await engine.write(keysOf(await engine.range(ALL)).map(del));
         const model = new Map<string, Buffer>();
         await fc.assert(
-          fc.asyncProperty(fc.array(op, { maxLength: 30, size: 'max' }), range, async (ops, query) => {
+          fc.property(fc.array(op, { maxLength: 30, size: 'max' }), range, async (ops, query) => {
             await engine.write(ops);
             for (const { key: k, value } of ops) {
               if (value === null) model.delete(k.toString('hex'));

@@ -2,13 +2,13 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { openLevelEngines } from '../../src/kv/storage/engine/index.js';
-import type { Clock } from '../../src/raft/index.js';
-import { SeededRandom } from '../../src/seeded-random.js';
-import { corruptBlock } from '../kv/storage/engine/level-image.js';
-import { systemClock } from '../raft/transport/system-clock.js';
-import { SimEngines } from '../support/engine/sim-engine.js';
-import { type StateEnginesHarness, stateEngineContract } from './state-engine.contract.js';
+import { openLevelEngines } from '../../src/kv/storage/engine/index.ts';
+import type { Clock } from '../../src/raft/index.ts';
+import { SeededRandom } from '../../src/seeded-random.ts';
+import { corruptBlock } from '../kv/storage/engine/level-image.ts';
+import { systemClock } from '../raft/transport/system-clock.ts';
+import { SimEngines } from '../support/engine/sim-engine.ts';
+import { type StateEnginesHarness, stateEngineContract } from './state-engine.contract.ts';
 
 stateEngineContract('LevelDB', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'quorate-engine-'));

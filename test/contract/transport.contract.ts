@@ -6,9 +6,9 @@ import {
   type PeerAddress,
   type PeerEvent,
   type Transport,
-} from '../../src/raft/index.js';
-import type { Admission, Identity } from '../../src/raft/transport/index.js';
-import { MalformedFrame } from '../../src/raft/transport/malformed-frame.js';
+} from '../../src/raft/index.ts';
+import type { Admission, Identity } from '../../src/raft/transport/index.ts';
+import { MalformedFrame } from '../../src/raft/transport/malformed-frame.ts';
 
 export interface TransportIdentity {
   readonly self: string;

@@ -1,12 +1,12 @@
 /** Runs the transport contract against the simulated network and TCP. */
 
-import type { Transport } from '../../src/raft/index.js';
-import { SeededRandom } from '../../src/seeded-random.js';
-import { TcpWorld } from '../raft/transport/tcp-world.js';
-import { SimClock, SimScheduler } from '../support/clock.js';
-import { SimNetwork } from '../support/network.js';
-import { SimTransport } from '../support/transport/sim-transport.js';
-import { type TransportIdentity, type TransportWorld, transportContract } from './transport.contract.js';
+import type { Transport } from '../../src/raft/index.ts';
+import { SeededRandom } from '../../src/seeded-random.ts';
+import { TcpWorld } from '../raft/transport/tcp-world.ts';
+import { SimClock, SimScheduler } from '../support/clock.ts';
+import { SimNetwork } from '../support/network.ts';
+import { SimTransport } from '../support/transport/sim-transport.ts';
+import { type TransportIdentity, type TransportWorld, transportContract } from './transport.contract.ts';
 
 class SimWorld implements TransportWorld {
   readonly #scheduler = new SimScheduler();

@@ -8,11 +8,11 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { connect } from 'node:tls';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { runCli } from '../kv/cli/run-cli.js';
-import { temporaryDirectory } from '../support/temporary-directory.js';
-import { LocalCluster, nodeEnvironment } from './support/local-cluster.js';
-import { PROGRAM } from './support/program.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { runCli } from '../kv/cli/run-cli.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { LocalCluster, nodeEnvironment } from './support/local-cluster.ts';
+import { PROGRAM } from './support/program.ts';
 
 const MONITOR = 'the-static-monitor-token';
 const dir = temporaryDirectory(afterAll);

@@ -2,10 +2,10 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { readRepositoryFile } from '../support/repository.js';
-import { temporaryDirectory } from '../support/temporary-directory.js';
-import { HAS_PROMETHEUS, promtool, RULES, RULES_FILE, startPrometheus } from './support/prometheus.js';
-import { clusterForTest, outputOf } from './support/test-cluster.js';
+import { readRepositoryFile } from '../support/repository.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { HAS_PROMETHEUS, promtool, RULES, RULES_FILE, startPrometheus } from './support/prometheus.ts';
+import { clusterForTest, outputOf } from './support/test-cluster.ts';
 
 /** Values are a number, or `start+increase` per minute. */
 type Input = readonly [series: string, healthy: number | string, failing?: number | string];

@@ -6,10 +6,10 @@ import { Agent, get } from 'node:https';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { OK, RespClient } from '../../src/kv/chaos/support/resp-client.js';
-import type { QuorateClient } from '../../src/kv/client/index.js';
-import { pidOf, watchMemory } from '../bench/support/process-usage.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { OK, RespClient } from '../../src/kv/chaos/support/resp-client.ts';
+import type { QuorateClient } from '../../src/kv/client/index.ts';
+import { pidOf, watchMemory } from '../bench/support/process-usage.ts';
 import {
   ATTACKS,
   type AttackName,
@@ -17,8 +17,8 @@ import {
   type AttackReport,
   BIG_SET_MEMBERS,
   BIG_VALUES,
-} from './support/attacks.js';
-import { LocalCluster, until } from './support/local-cluster.js';
+} from './support/attacks.ts';
+import { LocalCluster, until } from './support/local-cluster.ts';
 
 const MIB = 1_048_576;
 const MEMORY_MIB = 512;
@@ -121,7 +121,7 @@ it.each(NAMES)('withstands %s', async (name) => {
   const { id, token } = await admin.admin.createToken({ name: 'attacker', roles: ['big'] });
   const terms = await metricOf('quorate_raft_term');
   expect(terms).toHaveLength(9);
-  const attacker = fork(join(import.meta.dirname, 'support/attacker.ts'), { execArgv: ['--import', 'tsx'] });
+  const attacker = fork(join(import.meta.dirname, 'support/attacker.ts'), { execArgv: [] });
   onTestFinished(() => void attacker.kill('SIGKILL'));
   const ask = async <T>(message: object): Promise<T> => {
     attacker.send(message);

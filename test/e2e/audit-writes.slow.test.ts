@@ -3,8 +3,8 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { RespClient } from '../../src/kv/chaos/support/resp-client.js';
-import { LocalCluster } from './support/local-cluster.js';
+import { RespClient } from '../../src/kv/chaos/support/resp-client.ts';
+import { LocalCluster } from './support/local-cluster.ts';
 
 const TIMEOUT = { timeout: 20_000 };
 
@@ -35,7 +35,7 @@ it('keeps a burst of lines for a reader that has stalled, and counts those that 
     for (let i = 0; i < 20_000; i++) log.info({ text: 'x'.repeat(1_000) }, 'line');
     process.stderr.write('done');
     process.stdin.resume();`;
-  const child = spawn(process.execPath, ['--import=tsx', '--input-type=module', '--eval', program]);
+  const child = spawn(process.execPath, ['--input-type=module', '--eval', program]);
   onTestFinished(() => void child.kill());
   await once(child.stderr, 'data');
   let output = '';

@@ -1,7 +1,7 @@
 /** A new cluster with the environment that the Helm chart sets splits without an operator. */
 import { expect, it } from 'vitest';
-import { until } from '../../src/kv/chaos/support/until.js';
-import { clusterForTest } from './support/test-cluster.js';
+import { until } from '../../src/kv/chaos/support/until.ts';
+import { clusterForTest } from './support/test-cluster.ts';
 
 it('splits at the default size, until an operator turns that off', async () => {
   const launch = () => ({ environment: { QUORATE_DEFAULTS_AUTO_SPLIT: '32KiB' } });

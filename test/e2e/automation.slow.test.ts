@@ -2,12 +2,12 @@
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { afterEach, describe, expect, it, onTestFinished } from 'vitest';
-import type { ClusterView } from '../../src/kv/client/index.js';
-import { diskSpace, spareBytes } from '../../src/raft/index.js';
-import { fillWithData, joinNode } from '../bench/support/new-member.js';
-import { type LocalCluster, until } from './support/local-cluster.js';
-import { MAY_MOUNT, PrivateMounts } from './support/mounts.js';
-import { clusterForTest, failure, outputOf, runOn } from './support/test-cluster.js';
+import type { ClusterView } from '../../src/kv/client/index.ts';
+import { diskSpace, spareBytes } from '../../src/raft/index.ts';
+import { fillWithData, joinNode } from '../bench/support/new-member.ts';
+import { type LocalCluster, until } from './support/local-cluster.ts';
+import { MAY_MOUNT, PrivateMounts } from './support/mounts.ts';
+import { clusterForTest, failure, outputOf, runOn } from './support/test-cluster.ts';
 
 const MIB = 2 ** 20;
 const WAIT_MS = 90_000;

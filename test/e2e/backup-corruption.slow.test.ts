@@ -2,9 +2,9 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { expect, it } from 'vitest';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { until } from '../../src/kv/chaos/support/until.js';
-import { clusterForTest, followerForTest, outputOf, runOn } from './support/test-cluster.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { until } from '../../src/kv/chaos/support/until.ts';
+import { clusterForTest, followerForTest, outputOf, runOn } from './support/test-cluster.ts';
 
 it.each([
   ['between two runs', /-changes-\d+\.gz$/],

@@ -2,12 +2,12 @@
 import { cpSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { until } from '../../src/kv/chaos/support/until.js';
-import { openTarget } from '../../src/kv/tools/backup/archive/open-target.js';
-import { temporaryDirectory } from '../support/temporary-directory.js';
-import type { LocalCluster } from './support/local-cluster.js';
-import { hasSeaweed, startSeaweed } from './support/seaweed.js';
-import { clusterForTest, followerForTest, outputOf, runOn } from './support/test-cluster.js';
+import { until } from '../../src/kv/chaos/support/until.ts';
+import { openTarget } from '../../src/kv/tools/backup/archive/open-target.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import type { LocalCluster } from './support/local-cluster.ts';
+import { hasSeaweed, startSeaweed } from './support/seaweed.ts';
+import { clusterForTest, followerForTest, outputOf, runOn } from './support/test-cluster.ts';
 
 const SHAPE = { nodes: 2, shards: 2 };
 const RUNBOOK = readFileSync(join(import.meta.dirname, '../../docs/runbooks/lost-cluster.md'), 'utf8');

@@ -1,10 +1,10 @@
 /** Backups that are large, or kept in S3-compatible storage, on real nodes. */
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { openTarget } from '../../src/kv/tools/backup/archive/open-target.js';
-import { keyRecords, writeBackup } from '../kv/tools/backup/sample-backup.js';
-import { hasSeaweed, startSeaweed } from './support/seaweed.js';
-import { clusterForTest, failure, outputOf, runOn } from './support/test-cluster.js';
+import { openTarget } from '../../src/kv/tools/backup/archive/open-target.ts';
+import { keyRecords, writeBackup } from '../kv/tools/backup/sample-backup.ts';
+import { hasSeaweed, startSeaweed } from './support/seaweed.ts';
+import { clusterForTest, failure, outputOf, runOn } from './support/test-cluster.ts';
 
 it('restores many full-size pages, which survive a crash of every node', async () => {
   const cluster = await clusterForTest({ nodes: 3, shards: 2 });

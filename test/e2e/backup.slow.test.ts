@@ -6,13 +6,13 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { cleanEnvironment, runCli } from '../kv/cli/run-cli.js';
-import { keysNamed } from './support/keys.js';
-import type { LocalCluster } from './support/local-cluster.js';
-import { PROGRAM } from './support/program.js';
-import { untilMidway, waitForPlan } from './support/resharding.js';
-import { clusterForTest } from './support/test-cluster.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { cleanEnvironment, runCli } from '../kv/cli/run-cli.ts';
+import { keysNamed } from './support/keys.ts';
+import type { LocalCluster } from './support/local-cluster.ts';
+import { PROGRAM } from './support/program.ts';
+import { untilMidway, waitForPlan } from './support/resharding.ts';
+import { clusterForTest } from './support/test-cluster.ts';
 
 const ACCOUNTS = keysNamed('account/', 23);
 /** More than a page per shard. */

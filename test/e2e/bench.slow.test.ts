@@ -1,11 +1,11 @@
 /** `quorate bench` on a secure cluster of real processes. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, expect, onTestFinished, test } from 'vitest';
-import { HttpPool } from '../../src/kv/tools/bench/http-pool.js';
-import { Workload } from '../../src/kv/tools/bench/workload.js';
-import { Child } from '../support/child.js';
-import { LocalCluster, until } from './support/local-cluster.js';
-import { PROGRAM } from './support/program.js';
+import { HttpPool } from '../../src/kv/tools/bench/http-pool.ts';
+import { Workload } from '../../src/kv/tools/bench/workload.ts';
+import { Child } from '../support/child.ts';
+import { LocalCluster, until } from './support/local-cluster.ts';
+import { PROGRAM } from './support/program.ts';
 
 const cluster = await LocalCluster.start({ shards: 3, secure: true });
 afterAll(() => cluster.close());

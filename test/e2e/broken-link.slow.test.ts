@@ -1,13 +1,13 @@
 /** The link between two real nodes drops everything. The simulated test of the same name bounds the latency. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { bothWays } from '../../src/kv/chaos/network/links.js';
-import { ProxyLinks } from '../../src/kv/chaos/network/proxy-links.js';
-import { SeededRandom } from '../../src/seeded-random.js';
-import { runCli } from '../kv/cli/run-cli.js';
-import { startPlainLoad } from './support/plain-load.js';
-import { freePorts } from './support/ports.js';
-import { clusterForTest } from './support/test-cluster.js';
+import { bothWays } from '../../src/kv/chaos/network/links.ts';
+import { ProxyLinks } from '../../src/kv/chaos/network/proxy-links.ts';
+import { SeededRandom } from '../../src/seeded-random.ts';
+import { runCli } from '../kv/cli/run-cli.ts';
+import { startPlainLoad } from './support/plain-load.ts';
+import { freePorts } from './support/ports.ts';
+import { clusterForTest } from './support/test-cluster.ts';
 
 /** Longer than a request's timeout, and than it takes the nodes to close the connection. */
 const CUT_MS = 12_000;

@@ -1,9 +1,9 @@
 /** Attacks a real cluster from pages in Chromium, and checks that legitimate pages still work. */
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { HAS_CHROMIUM, launchBrowser, type Site, serveBlankSite } from './support/browser.js';
-import { LocalCluster } from './support/local-cluster.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { HAS_CHROMIUM, launchBrowser, type Site, serveBlankSite } from './support/browser.ts';
+import { LocalCluster } from './support/local-cluster.ts';
 
 const SCRIPT = `globalThis.ran = true; fetch('/v1/admin/reshard', { method: 'POST', body: '{"shards":3}' })`;
 const XHTML = `<html xmlns="http://www.w3.org/1999/xhtml"><script>${SCRIPT}</script></html>`;

@@ -2,11 +2,11 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { QuorateClient } from '../../src/kv/client/index.js';
-import { runInProcess } from '../kv/cli/fake-node.js';
-import { runCli } from '../kv/cli/run-cli.js';
-import { LocalCluster } from './support/local-cluster.js';
-import { failure, followerForTest, outputOf, runOn } from './support/test-cluster.js';
+import type { QuorateClient } from '../../src/kv/client/index.ts';
+import { runInProcess } from '../kv/cli/fake-node.ts';
+import { runCli } from '../kv/cli/run-cli.ts';
+import { LocalCluster } from './support/local-cluster.ts';
+import { failure, followerForTest, outputOf, runOn } from './support/test-cluster.ts';
 
 const SHAPE = { nodes: 2, shards: 1, replicas: 2 };
 const LARGE = Buffer.alloc(1024 * 1024 + 1, 'x');

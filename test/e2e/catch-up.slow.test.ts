@@ -1,13 +1,13 @@
 /** A node that was down catches up over a slow link while clients keep writing. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import type { QuorateClient } from '../../src/kv/client/index.js';
-import { runCli } from '../kv/cli/run-cli.js';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { noise } from './support/noise.js';
-import { freePorts } from './support/ports.js';
-import { SlowLink } from './support/slow-link.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import type { QuorateClient } from '../../src/kv/client/index.ts';
+import { runCli } from '../kv/cli/run-cli.ts';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
+import { noise } from './support/noise.ts';
+import { freePorts } from './support/ports.ts';
+import { SlowLink } from './support/slow-link.ts';
 
 const MIB = 1024 * 1024;
 const VALUE_BYTES = 64 * 1024;

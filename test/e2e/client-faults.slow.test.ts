@@ -3,10 +3,10 @@
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
-import { QuorateClient } from '../../src/kv/client/index.js';
-import { LocalCluster, type LocalNode } from './support/local-cluster.js';
-import { freePorts } from './support/ports.js';
-import { outputOf } from './support/test-cluster.js';
+import { QuorateClient } from '../../src/kv/client/index.ts';
+import { LocalCluster, type LocalNode } from './support/local-cluster.ts';
+import { freePorts } from './support/ports.ts';
+import { outputOf } from './support/test-cluster.ts';
 
 const config = { raft: { heartbeat_ms: 50, election_timeout_ms: 500 }, watch: { retention_ms: 1_000 } };
 const clusters: LocalCluster[] = [];

@@ -3,9 +3,9 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'esbuild';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { HAS_CHROMIUM, launchBrowser, serveBlankSite } from './support/browser.js';
-import { startCluster } from './support/embedded.js';
-import { Project, ROOT } from './support/project.js';
+import { HAS_CHROMIUM, launchBrowser, serveBlankSite } from './support/browser.ts';
+import { startCluster } from './support/embedded.ts';
+import { Project, ROOT } from './support/project.ts';
 
 const project = new Project();
 const site = await serveBlankSite();

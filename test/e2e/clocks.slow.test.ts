@@ -1,12 +1,12 @@
 /** TTLs and backups on real processes whose clocks are wrong. */
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { FakeClocks, findFaketime } from '../../src/kv/chaos/testbed/fake-clocks.js';
-import type { QuorateClient } from '../../src/kv/client/index.js';
-import { temporaryDirectory } from '../support/temporary-directory.js';
-import { type LocalClusterOptions, until } from './support/local-cluster.js';
-import { clusterForTest, outputOf } from './support/test-cluster.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { FakeClocks, findFaketime } from '../../src/kv/chaos/testbed/fake-clocks.ts';
+import type { QuorateClient } from '../../src/kv/client/index.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { type LocalClusterOptions, until } from './support/local-cluster.ts';
+import { clusterForTest, outputOf } from './support/test-cluster.ts';
 
 const FAKETIME = findFaketime();
 if (FAKETIME === null) console.warn('skipping the tests of wrong clocks: libfaketime is not installed');

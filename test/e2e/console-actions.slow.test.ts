@@ -1,8 +1,8 @@
 /** The console does what it shows, although others change the cluster meanwhile. The tests run in order on one cluster. */
 import { describe, expect, it } from 'vitest';
-import type { ClusterView, HotView, PlanView } from '../../src/kv/client/index.js';
-import { HAS_CHROMIUM } from './support/browser.js';
-import { client, cluster, expectAccessible, tab, useConsole, visit } from './support/console-fixture.js';
+import type { ClusterView, HotView, PlanView } from '../../src/kv/client/index.ts';
+import { HAS_CHROMIUM } from './support/browser.ts';
+import { client, cluster, expectAccessible, tab, useConsole, visit } from './support/console-fixture.ts';
 
 describe.skipIf(!HAS_CHROMIUM)('actions in the web console', () => {
   useConsole();

@@ -1,7 +1,7 @@
 /** The console's editors and dialogs lose no draft and no expiry, and show what they are about to change. */
 import { describe, expect, it } from 'vitest';
-import { HAS_CHROMIUM } from './support/browser.js';
-import { client, expectAccessible, tab, useConsole, visit } from './support/console-fixture.js';
+import { HAS_CHROMIUM } from './support/browser.ts';
+import { client, expectAccessible, tab, useConsole, visit } from './support/console-fixture.ts';
 
 describe.skipIf(!HAS_CHROMIUM)('editing in the web console', () => {
   useConsole();

@@ -1,7 +1,7 @@
 /** Finds the holder of a lock with the web console, in Chromium on a real, secure cluster. */
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { HAS_CHROMIUM } from './support/browser.js';
-import { client, cluster, expectAccessible, tab, useConsole, visit } from './support/console-fixture.js';
+import { HAS_CHROMIUM } from './support/browser.ts';
+import { client, cluster, expectAccessible, tab, useConsole, visit } from './support/console-fixture.ts';
 
 describe.skipIf(!HAS_CHROMIUM)("the console's page of locks", () => {
   useConsole();

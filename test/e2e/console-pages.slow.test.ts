@@ -1,15 +1,15 @@
 /** Uses every page of the web console in Chromium on a real, secure cluster. The tests run in order and share it. */
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { findingOf } from '../../src/kv/api/admin/findings.js';
+import { findingOf } from '../../src/kv/api/admin/findings.ts';
 import {
   COLLECTION_CONTENT_TYPES,
   type CollectionType,
   encodeItems,
-} from '../../src/kv/api/format/collection-codec.js';
-import type { ClusterView, StatsView } from '../../src/kv/client/index.js';
-import { HAS_CHROMIUM } from './support/browser.js';
-import { client, cluster, expectAccessible, tab, useConsole, visit } from './support/console-fixture.js';
-import { startCluster } from './support/embedded.js';
+} from '../../src/kv/api/format/collection-codec.ts';
+import type { ClusterView, StatsView } from '../../src/kv/client/index.ts';
+import { HAS_CHROMIUM } from './support/browser.ts';
+import { client, cluster, expectAccessible, tab, useConsole, visit } from './support/console-fixture.ts';
+import { startCluster } from './support/embedded.ts';
 
 const PAGES = ['Overview', 'Keys', 'Locks', 'Nodes', 'Shards', 'Resharding', 'Hot spots', 'Events', 'Roles and tokens'];
 

@@ -1,7 +1,7 @@
 /** The main path of the web console in Chromium: logging in, the overview, and editing a key. */
 import { describe, expect, it } from 'vitest';
-import { HAS_CHROMIUM } from './support/browser.js';
-import { client, cluster, expectAccessible, tab, useConsole, visit } from './support/console-fixture.js';
+import { HAS_CHROMIUM } from './support/browser.ts';
+import { client, cluster, expectAccessible, tab, useConsole, visit } from './support/console-fixture.ts';
 
 describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
   useConsole();

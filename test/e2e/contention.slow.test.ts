@@ -1,6 +1,6 @@
 /** Many `transact()` calls on one key, with default options, on real processes. */
 import { expect, test } from 'vitest';
-import { clusterForTest } from './support/test-cluster.js';
+import { clusterForTest } from './support/test-cluster.ts';
 
 const PAYMENTS = 97;
 

@@ -3,11 +3,11 @@ import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { parse, stringify } from 'yaml';
-import { rawRequest, setAccess } from '../../src/kv/chaos/support/raw-http.js';
-import { type LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { startPlainLoad } from './support/plain-load.js';
-import { freePorts } from './support/ports.js';
-import { clusterForTest } from './support/test-cluster.js';
+import { rawRequest, setAccess } from '../../src/kv/chaos/support/raw-http.ts';
+import { type LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
+import { startPlainLoad } from './support/plain-load.ts';
+import { freePorts } from './support/ports.ts';
+import { clusterForTest } from './support/test-cluster.ts';
 
 const WAIT_MS = 90_000;
 

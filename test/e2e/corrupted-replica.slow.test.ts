@@ -2,12 +2,12 @@
 import { closeSync, openSync, readdirSync, readFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { QuorateClient, VerifyView } from '../../src/kv/client/index.js';
-import { levelBuild } from '../../src/kv/storage/engine/index.js';
-import { runCli } from '../kv/cli/run-cli.js';
-import { keysNamed } from './support/keys.js';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { noise } from './support/noise.js';
+import type { QuorateClient, VerifyView } from '../../src/kv/client/index.ts';
+import { levelBuild } from '../../src/kv/storage/engine/index.ts';
+import { runCli } from '../kv/cli/run-cli.ts';
+import { keysNamed } from './support/keys.ts';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
+import { noise } from './support/noise.ts';
 
 const KEYS = keysNamed('rot/', 60);
 /** The values are incompressible, so they appear verbatim in table files. */

@@ -1,6 +1,6 @@
 /** Counts on real processes, where LevelDB reads the keys. */
 import { expect, test } from 'vitest';
-import { clusterForTest, outputOf } from './support/test-cluster.js';
+import { clusterForTest, outputOf } from './support/test-cluster.ts';
 
 test('counts more keys per request than a list could merge, whatever their bytes', async () => {
   const cluster = await clusterForTest({ nodes: 3, shards: 3 });

@@ -5,12 +5,12 @@
 import { existsSync, readdirSync, readFileSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeEach, expect, it } from 'vitest';
-import { jsonOf, keyPath, rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { Lehmer } from '../kv/storage/engine/level-image.js';
-import { blocksOf, damageAtRandom, needsPatchedLevelDb, overwrite, TABLE_PARTS } from '../support/table-damage.js';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { noise } from './support/noise.js';
-import { outputOf, runOn } from './support/test-cluster.js';
+import { jsonOf, keyPath, rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { Lehmer } from '../kv/storage/engine/level-image.ts';
+import { blocksOf, damageAtRandom, needsPatchedLevelDb, overwrite, TABLE_PARTS } from '../support/table-damage.ts';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
+import { noise } from './support/noise.ts';
+import { outputOf, runOn } from './support/test-cluster.ts';
 
 const DAMAGES = Number(process.env['QUORATE_E2E_DAMAGES'] ?? 1);
 /** Keys and values are incompressible, so that they appear verbatim in the tables. */

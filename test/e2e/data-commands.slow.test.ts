@@ -3,12 +3,12 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { runInProcess } from '../kv/cli/fake-node.js';
-import { runCli } from '../kv/cli/run-cli.js';
-import { Child } from '../support/child.js';
-import { temporaryDirectory } from '../support/temporary-directory.js';
-import { startCluster } from './support/embedded.js';
-import { PROGRAM } from './support/program.js';
+import { runInProcess } from '../kv/cli/fake-node.ts';
+import { runCli } from '../kv/cli/run-cli.ts';
+import { Child } from '../support/child.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { startCluster } from './support/embedded.ts';
+import { PROGRAM } from './support/program.ts';
 
 const cluster = await startCluster();
 const { client } = cluster;

@@ -4,12 +4,12 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { bothWays } from '../../src/kv/chaos/network/links.js';
-import { ProxyLinks } from '../../src/kv/chaos/network/proxy-links.js';
-import { SeededRandom } from '../../src/seeded-random.js';
-import { runCli } from '../kv/cli/run-cli.js';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { freePorts } from './support/ports.js';
+import { bothWays } from '../../src/kv/chaos/network/links.ts';
+import { ProxyLinks } from '../../src/kv/chaos/network/proxy-links.ts';
+import { SeededRandom } from '../../src/seeded-random.ts';
+import { runCli } from '../kv/cli/run-cli.ts';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
+import { freePorts } from './support/ports.ts';
 
 const HAS_GCC = spawnSync('gcc', ['--version']).status === 0;
 

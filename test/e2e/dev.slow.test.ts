@@ -3,13 +3,13 @@ import { execSync, spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { until } from '../../src/kv/chaos/support/until.js';
-import { Child } from '../support/child.js';
-import { temporaryDirectory } from '../support/temporary-directory.js';
-import { nodeEnvironment } from './support/local-cluster.js';
-import { DEV_OFFSETS, freePortWith } from './support/ports.js';
-import { PROGRAM } from './support/program.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { until } from '../../src/kv/chaos/support/until.ts';
+import { Child } from '../support/child.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { nodeEnvironment } from './support/local-cluster.ts';
+import { DEV_OFFSETS, freePortWith } from './support/ports.ts';
+import { PROGRAM } from './support/program.ts';
 
 /** Starts `quorate dev` and waits until it is ready. Also returns the endpoints that it printed. */
 async function startDev(data: string, port: number, ...flags: string[]) {

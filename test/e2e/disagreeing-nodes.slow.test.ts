@@ -3,10 +3,10 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { parse, stringify } from 'yaml';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { type LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { freePorts } from './support/ports.js';
-import { clusterForTest, outputOf, runOn } from './support/test-cluster.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { type LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
+import { freePorts } from './support/ports.ts';
+import { clusterForTest, outputOf, runOn } from './support/test-cluster.ts';
 
 const WAIT_MS = 60_000;
 

@@ -1,10 +1,10 @@
 /** Kills and stops nodes under load, and checks durability and linearizability. */
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { codeOf, jsonOf, keyPath, type RawResponse, rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { CONSISTENT, checkByReads } from './support/consistency.js';
-import { keyOfShard, keysNamed } from './support/keys.js';
-import { Load } from './support/load.js';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
+import { codeOf, jsonOf, keyPath, type RawResponse, rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { CONSISTENT, checkByReads } from './support/consistency.ts';
+import { keyOfShard, keysNamed } from './support/keys.ts';
+import { Load } from './support/load.ts';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
 
 const CLIENTS = { safe: 32, plain: 32 };
 /** Number of acknowledged writes after which all clients are active. */

@@ -2,11 +2,11 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import { readdirSync, rmSync, statfsSync, statSync, writeFileSync } from 'node:fs';
 import { afterEach, describe, expect, it } from 'vitest';
-import type { QuorateClient } from '../../src/kv/client/index.js';
-import { fillWithData, joinNode } from '../bench/support/new-member.js';
-import { LocalCluster, until } from './support/local-cluster.js';
-import { fillDisk, MAY_MOUNT, PrivateMounts } from './support/mounts.js';
-import { outputOf } from './support/test-cluster.js';
+import type { QuorateClient } from '../../src/kv/client/index.ts';
+import { fillWithData, joinNode } from '../bench/support/new-member.ts';
+import { LocalCluster, until } from './support/local-cluster.ts';
+import { fillDisk, MAY_MOUNT, PrivateMounts } from './support/mounts.ts';
+import { outputOf } from './support/test-cluster.ts';
 
 const disks = new PrivateMounts();
 let cluster: LocalCluster | null = null;

@@ -1,10 +1,10 @@
 /** The HTTP API through leaders and followers of a real cluster: unusual keys, value sizes, lists and TTLs. */
 import { randomBytes } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { jsonOf, keyPath, rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { keyOfShard, keysNamed } from './support/keys.js';
-import { LocalCluster, until } from './support/local-cluster.js';
-import { keyCount } from './support/resharding.js';
+import { jsonOf, keyPath, rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { keyOfShard, keysNamed } from './support/keys.ts';
+import { LocalCluster, until } from './support/local-cluster.ts';
+import { keyCount } from './support/resharding.ts';
 
 const MIB = 1_048_576;
 

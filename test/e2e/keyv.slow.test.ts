@@ -2,8 +2,8 @@
 import { randomUUID } from 'node:crypto';
 import { Keyv } from 'keyv';
 import { afterAll, expect, test } from 'vitest';
-import { KeyvQuorate, QuorateClient } from '../../src/kv/client/index.js';
-import { startCluster } from './support/embedded.js';
+import { KeyvQuorate, QuorateClient } from '../../src/kv/client/index.ts';
+import { startCluster } from './support/embedded.ts';
 
 const cluster = await startCluster();
 const client = new QuorateClient({ endpoints: cluster.endpoints });

@@ -5,11 +5,11 @@ import { Agent as HttpsAgent } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { encodeCommand, RespClient } from '../../src/kv/chaos/support/resp-client.js';
-import { type Balancer, balancerForTest } from './support/balancer.js';
-import { type LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { clusterForTest, outputOf } from './support/test-cluster.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { encodeCommand, RespClient } from '../../src/kv/chaos/support/resp-client.ts';
+import { type Balancer, balancerForTest } from './support/balancer.ts';
+import { type LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
+import { clusterForTest, outputOf } from './support/test-cluster.ts';
 
 const LAG_MS = 4_000;
 const WAIT_MS = 60_000;

@@ -1,8 +1,8 @@
 /** `quorate log`, and ranges and appends in `quorate txn`, against a real cluster. */
 import { afterAll, expect, test } from 'vitest';
-import { runInProcess } from '../kv/cli/fake-node.js';
-import { runCli } from '../kv/cli/run-cli.js';
-import { startCluster } from './support/embedded.js';
+import { runInProcess } from '../kv/cli/fake-node.ts';
+import { runCli } from '../kv/cli/run-cli.ts';
+import { startCluster } from './support/embedded.ts';
 
 const cluster = await startCluster();
 const { client } = cluster;

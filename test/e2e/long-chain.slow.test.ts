@@ -1,10 +1,10 @@
 /** A day of restore points on a real S3 server. */
 import { expect, it } from 'vitest';
-import { S3Target } from '../../src/kv/tools/backup/archive/s3-target.js';
-import { writeLongChain } from '../support/long-chain.js';
-import { measureCli } from './support/measured-cli.js';
-import { hasSeaweed, startSeaweed } from './support/seaweed.js';
-import { clusterForTest } from './support/test-cluster.js';
+import { S3Target } from '../../src/kv/tools/backup/archive/s3-target.ts';
+import { writeLongChain } from '../support/long-chain.ts';
+import { measureCli } from './support/measured-cli.ts';
+import { hasSeaweed, startSeaweed } from './support/seaweed.ts';
+import { clusterForTest } from './support/test-cluster.ts';
 
 const TARGET = 's3://backups/day';
 

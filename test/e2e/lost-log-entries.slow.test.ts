@@ -2,10 +2,10 @@
 import { cpSync, readdirSync, readFileSync, renameSync, rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { runCli } from '../kv/cli/run-cli.js';
-import { keysNamed } from './support/keys.js';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { runCli } from '../kv/cli/run-cli.ts';
+import { keysNamed } from './support/keys.ts';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
 
 let cluster: LocalCluster;
 let n1: LocalNode;

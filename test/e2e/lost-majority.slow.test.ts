@@ -3,10 +3,10 @@ import { execFile } from 'node:child_process';
 import { readFileSync, rmSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
-import type { QuorateClient } from '../../src/kv/client/index.js';
-import { type LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { PROGRAM } from './support/program.js';
-import { clusterForTest } from './support/test-cluster.js';
+import type { QuorateClient } from '../../src/kv/client/index.ts';
+import { type LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
+import { PROGRAM } from './support/program.ts';
+import { clusterForTest } from './support/test-cluster.ts';
 
 const RUNBOOK = readFileSync(new URL('../../docs/runbooks/lost-majority.md', import.meta.url), 'utf8');
 const COMMANDS = [...RUNBOOK.matchAll(/```sh(.*?)```/gs)].flatMap(([, block]) => block!.trim().split(/\n\s*/));

@@ -1,8 +1,8 @@
 /** One of six shards loses its majority, while plain clients use all shards. */
 import { expect, it, onTestFinished } from 'vitest';
-import { RespClient } from '../../src/kv/chaos/support/resp-client.js';
-import { until } from './support/local-cluster.js';
-import { clusterForTest } from './support/test-cluster.js';
+import { RespClient } from '../../src/kv/chaos/support/resp-client.ts';
+import { until } from './support/local-cluster.ts';
+import { clusterForTest } from './support/test-cluster.ts';
 
 /** Half of a request's timeout, which leaves a busy machine time for many requests that do not wait. */
 const PROMPT_MS = 4_000;

@@ -5,11 +5,11 @@ import { type AddressInfo, connect, createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { afterAll, expect, onTestFinished, test } from 'vitest';
-import { checkpointKey, stagedKey } from '../../src/kv/api/data/mirror-keys.js';
-import { parseCheckpoint } from '../../src/kv/tools/mirror/checkpoint.js';
-import { Ledger } from '../support/ledger.js';
-import { LocalCluster, until } from './support/local-cluster.js';
-import { PROGRAM } from './support/program.js';
+import { checkpointKey, stagedKey } from '../../src/kv/api/data/mirror-keys.ts';
+import { parseCheckpoint } from '../../src/kv/tools/mirror/checkpoint.ts';
+import { Ledger } from '../support/ledger.ts';
+import { LocalCluster, until } from './support/local-cluster.ts';
+import { PROGRAM } from './support/program.ts';
 
 const WAIT_MS = 90_000;
 

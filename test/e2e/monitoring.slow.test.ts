@@ -1,13 +1,13 @@
 /** A real Prometheus scrapes a secure cluster and evaluates the shipped alert rules and dashboard. */
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { RespClient } from '../../src/kv/chaos/support/resp-client.js';
-import type { QuorateClient } from '../../src/kv/client/index.js';
-import { readRepositoryFile } from '../support/repository.js';
-import { LocalCluster, until } from './support/local-cluster.js';
-import { HAS_PROMETHEUS, type Prometheus, promtool, RULES, startPrometheus } from './support/prometheus.js';
-import { outputOf } from './support/test-cluster.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { RespClient } from '../../src/kv/chaos/support/resp-client.ts';
+import type { QuorateClient } from '../../src/kv/client/index.ts';
+import { readRepositoryFile } from '../support/repository.ts';
+import { LocalCluster, until } from './support/local-cluster.ts';
+import { HAS_PROMETHEUS, type Prometheus, promtool, RULES, startPrometheus } from './support/prometheus.ts';
+import { outputOf } from './support/test-cluster.ts';
 
 const POLLING = { timeout: 30_000, interval: 500 };
 

@@ -1,13 +1,13 @@
 /** The nginx example of docs/operators/deployment.md, in a real nginx. */
 import { randomBytes } from 'node:crypto';
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
-import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../../src/kv/api/limits/cluster-limits.js';
-import { codeOf, jsonOf, rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { encodeBytes, type QuorateClient } from '../../src/kv/client/index.js';
-import { temporaryDirectory } from '../support/temporary-directory.js';
-import { LocalCluster } from './support/local-cluster.js';
-import { hasNginx, NEEDS_NGINX, nginxForTest, withShorterTimeouts } from './support/nginx.js';
-import { outputOf } from './support/test-cluster.js';
+import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../../src/kv/api/limits/cluster-limits.ts';
+import { codeOf, jsonOf, rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { encodeBytes, type QuorateClient } from '../../src/kv/client/index.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { LocalCluster } from './support/local-cluster.ts';
+import { hasNginx, NEEDS_NGINX, nginxForTest, withShorterTimeouts } from './support/nginx.ts';
+import { outputOf } from './support/test-cluster.ts';
 
 /** With this divisor, 2 s stand for a minute. */
 const SPEED_UP = 30;

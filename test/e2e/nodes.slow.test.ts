@@ -1,13 +1,13 @@
 /** Adds, drains and replaces real nodes under load. */
 import { existsSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { jsonOf, rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import type { ClusterView } from '../../src/kv/client/index.js';
-import { CONSISTENT, checkByReads } from './support/consistency.js';
-import { keysNamed } from './support/keys.js';
-import { fill, Load, newHistory } from './support/load.js';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { enginesIn } from './support/resharding.js';
+import { jsonOf, rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import type { ClusterView } from '../../src/kv/client/index.ts';
+import { CONSISTENT, checkByReads } from './support/consistency.ts';
+import { keysNamed } from './support/keys.ts';
+import { fill, Load, newHistory } from './support/load.ts';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
+import { enginesIn } from './support/resharding.ts';
 
 const keys = keysNamed('nodes/', 500).sort();
 const TIMEOUT_MS = 60_000;

@@ -2,9 +2,9 @@
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { runCli } from '../kv/cli/run-cli.js';
-import { temporaryDirectory } from '../support/temporary-directory.js';
-import { clusterForTest, outputOf } from './support/test-cluster.js';
+import { runCli } from '../kv/cli/run-cli.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { clusterForTest, outputOf } from './support/test-cluster.ts';
 
 const FIXTURES = join(import.meta.dirname, '../fixtures/backup-0.2.0');
 

@@ -2,7 +2,7 @@
 import { execFile, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { clusterForTest } from './support/test-cluster.js';
+import { clusterForTest } from './support/test-cluster.ts';
 
 const EXECUTABLE = process.env['E2E_SCHEMATHESIS'] ?? 'schemathesis';
 const MISSING = spawnSync(EXECUTABLE, ['--version']).status !== 0;

@@ -1,7 +1,7 @@
 /** Checks on real nodes that what the CLI and the API report matches what happened. The tests share one cluster. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { runCli } from '../kv/cli/run-cli.js';
-import { LocalCluster, until } from './support/local-cluster.js';
+import { runCli } from '../kv/cli/run-cli.ts';
+import { LocalCluster, until } from './support/local-cluster.ts';
 
 let cluster: LocalCluster;
 beforeAll(async () => {

@@ -13,9 +13,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { probe } from '../../src/kv/chaos/testbed/process-cluster.js';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { PROGRAM } from './support/program.js';
+import { probe } from '../../src/kv/chaos/testbed/process-cluster.ts';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
+import { PROGRAM } from './support/program.ts';
 
 const UNSHARE = ['--pid', '--fork', '--kill-child', '--mount-proc'];
 const STALL_TIMEOUT = { QUORATE_DISK_STALL_TIMEOUT_MS: '6000' };

@@ -2,11 +2,11 @@
 import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { until } from '../../src/kv/chaos/support/until.js';
-import { Child } from '../support/child.js';
-import { temporaryDirectory } from '../support/temporary-directory.js';
-import { DEV_OFFSETS, freePorts, freePortWith } from './support/ports.js';
-import { PROGRAM } from './support/program.js';
+import { until } from '../../src/kv/chaos/support/until.ts';
+import { Child } from '../support/child.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { DEV_OFFSETS, freePorts, freePortWith } from './support/ports.ts';
+import { PROGRAM } from './support/program.ts';
 
 let directory: string;
 beforeEach(() => {

@@ -2,13 +2,13 @@
 import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { CONSISTENT, checkByReads } from './support/consistency.js';
-import { keysNamed } from './support/keys.js';
-import { fill, Load, newHistory } from './support/load.js';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { enginesIn } from './support/resharding.js';
-import { outputOf } from './support/test-cluster.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { CONSISTENT, checkByReads } from './support/consistency.ts';
+import { keysNamed } from './support/keys.ts';
+import { fill, Load, newHistory } from './support/load.ts';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
+import { enginesIn } from './support/resharding.ts';
+import { outputOf } from './support/test-cluster.ts';
 
 const HOT_KEYS = keysNamed('hot/', 300);
 /** Written once, so they survive only by being copied to each new disk. */

@@ -2,9 +2,9 @@
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { type LocalCluster, until } from './support/local-cluster.js';
-import { PROGRAM } from './support/program.js';
-import { clusterForTest, followerForTest, outputOf } from './support/test-cluster.js';
+import { type LocalCluster, until } from './support/local-cluster.ts';
+import { PROGRAM } from './support/program.ts';
+import { clusterForTest, followerForTest, outputOf } from './support/test-cluster.ts';
 
 const WAIT_MS = 60_000;
 

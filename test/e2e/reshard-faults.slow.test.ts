@@ -1,11 +1,11 @@
 /** Pauses plans, and stops and kills leaders, while slots move under load. The tests share one cluster and history. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
-import type { MapView, QuorateClient } from '../../src/kv/client/index.js';
-import { CONSISTENT, checkByList, checkByReads, listedKeys } from './support/consistency.js';
-import { keysInSlots, keysNamed, slotsOf } from './support/keys.js';
-import { fill, Load, newHistory, runOnEach } from './support/load.js';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
+import type { MapView, QuorateClient } from '../../src/kv/client/index.ts';
+import { CONSISTENT, checkByList, checkByReads, listedKeys } from './support/consistency.ts';
+import { keysInSlots, keysNamed, slotsOf } from './support/keys.ts';
+import { fill, Load, newHistory, runOnEach } from './support/load.ts';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
 import {
   auditMaps,
   keyCount,
@@ -14,8 +14,8 @@ import {
   untilMidway,
   untilRetiredShardsDeleted,
   waitForPlan,
-} from './support/resharding.js';
-import { outputOf } from './support/test-cluster.js';
+} from './support/resharding.ts';
+import { outputOf } from './support/test-cluster.ts';
 
 /** Half of s1: at least eight batches, so that a fault can fall between them. */
 const SLOTS = '0-4095';

@@ -1,11 +1,11 @@
 /** Reshards 2 → 4 → 3 → 1 under load, and checks requests, lists, shard maps and disk cleanup. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { jsonOf, keyPath, type RawResponse, rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { CONSISTENT, checkByList, listedKeys } from './support/consistency.js';
-import { keysNamed } from './support/keys.js';
-import { fill, Load, newHistory } from './support/load.js';
-import { LocalCluster } from './support/local-cluster.js';
-import { auditMaps, keyCount, NO_DEFECTS, untilRetiredShardsDeleted, waitForPlan } from './support/resharding.js';
+import { jsonOf, keyPath, type RawResponse, rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { CONSISTENT, checkByList, listedKeys } from './support/consistency.ts';
+import { keysNamed } from './support/keys.ts';
+import { fill, Load, newHistory } from './support/load.ts';
+import { LocalCluster } from './support/local-cluster.ts';
+import { auditMaps, keyCount, NO_DEFECTS, untilRetiredShardsDeleted, waitForPlan } from './support/resharding.ts';
 
 const KEYS = 5_000;
 const PREFIX = 'reshard/';

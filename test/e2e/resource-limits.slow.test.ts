@@ -4,9 +4,9 @@ import { randomBytes } from 'node:crypto';
 import { readdirSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
-import { jsonOf, rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { encodeHello } from '../../src/raft/transport/handshake.js';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
+import { jsonOf, rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { encodeHello } from '../../src/raft/transport/handshake.ts';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
 
 const HAS_PRLIMIT = spawnSync('prlimit', ['--version']).status === 0;
 if (!HAS_PRLIMIT) console.warn('skipping descriptor limit tests: prlimit not found');

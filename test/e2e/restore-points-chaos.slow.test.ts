@@ -4,16 +4,16 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { bothWays } from '../../src/kv/chaos/network/links.js';
-import { ProxyLinks } from '../../src/kv/chaos/network/proxy-links.js';
-import { SeededRandom } from '../../src/seeded-random.js';
-import { balancerForTest } from './support/balancer.js';
-import { type ReportedPoint, startFollower } from './support/follower.js';
-import { keysNamed } from './support/keys.js';
-import { LocalCluster } from './support/local-cluster.js';
-import { freePorts } from './support/ports.js';
-import { hasSeaweed, startSeaweed } from './support/seaweed.js';
-import { clusterForTest, outputOf } from './support/test-cluster.js';
+import { bothWays } from '../../src/kv/chaos/network/links.ts';
+import { ProxyLinks } from '../../src/kv/chaos/network/proxy-links.ts';
+import { SeededRandom } from '../../src/seeded-random.ts';
+import { balancerForTest } from './support/balancer.ts';
+import { type ReportedPoint, startFollower } from './support/follower.ts';
+import { keysNamed } from './support/keys.ts';
+import { LocalCluster } from './support/local-cluster.ts';
+import { freePorts } from './support/ports.ts';
+import { hasSeaweed, startSeaweed } from './support/seaweed.ts';
+import { clusterForTest, outputOf } from './support/test-cluster.ts';
 
 const MINUTES = Number(process.env['POINT_CHAOS_MINUTES'] ?? 1);
 const TARGET = 's3://backups/prod';

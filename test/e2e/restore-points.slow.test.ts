@@ -2,11 +2,11 @@
 import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { balancerForTest } from './support/balancer.js';
-import { startFollower } from './support/follower.js';
-import { keysNamed } from './support/keys.js';
-import { clusterForTest, failure, outputOf, runOn } from './support/test-cluster.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { balancerForTest } from './support/balancer.ts';
+import { startFollower } from './support/follower.ts';
+import { keysNamed } from './support/keys.ts';
+import { clusterForTest, failure, outputOf, runOn } from './support/test-cluster.ts';
 
 it('brings back a prefix as it was just before its deletion', async () => {
   const cluster = await clusterForTest({ nodes: 3, shards: 3 });

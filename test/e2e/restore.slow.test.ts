@@ -2,8 +2,8 @@
 import { cpSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { LocalCluster } from './support/local-cluster.js';
-import { failure, outputOf, runOn } from './support/test-cluster.js';
+import { LocalCluster } from './support/local-cluster.ts';
+import { failure, outputOf, runOn } from './support/test-cluster.ts';
 
 let source: LocalCluster;
 let destination: LocalCluster;

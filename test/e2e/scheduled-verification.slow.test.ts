@@ -2,11 +2,11 @@
 import { closeSync, openSync, readdirSync, readFileSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { FOOTER_BYTES, readFooter } from '../../src/kv/storage/engine/recovery/table-format.js';
-import { runCli } from '../kv/cli/run-cli.js';
-import { keysNamed } from './support/keys.js';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { noise } from './support/noise.js';
+import { FOOTER_BYTES, readFooter } from '../../src/kv/storage/engine/recovery/table-format.ts';
+import { runCli } from '../kv/cli/run-cli.ts';
+import { keysNamed } from './support/keys.ts';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
+import { noise } from './support/noise.ts';
 
 const footerOf = (table: Buffer) => readFooter(table.subarray(-FOOTER_BYTES), table.length);
 

@@ -2,8 +2,8 @@
 import { existsSync, lstatSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { fillDisk, MAY_MOUNT, PrivateMounts } from './support/mounts.js';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
+import { fillDisk, MAY_MOUNT, PrivateMounts } from './support/mounts.ts';
 
 const WAIT_MS = 120_000;
 const PARTS = ['log', 'state'];

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
 
 const HAS_GCC = spawnSync('gcc', ['--version']).status === 0;
 

@@ -1,10 +1,10 @@
 /** The fast tier's run on real processes: three nodes reshard under load while a leader is killed. */
 import { expect, it, onTestFinished } from 'vitest';
-import { CONSISTENT, checkByReads } from './support/consistency.js';
-import { keysNamed } from './support/keys.js';
-import { fill, Load, newHistory } from './support/load.js';
-import { auditMaps, NO_DEFECTS, startReshard, waitForPlan } from './support/resharding.js';
-import { clusterForTest } from './support/test-cluster.js';
+import { CONSISTENT, checkByReads } from './support/consistency.ts';
+import { keysNamed } from './support/keys.ts';
+import { fill, Load, newHistory } from './support/load.ts';
+import { auditMaps, NO_DEFECTS, startReshard, waitForPlan } from './support/resharding.ts';
+import { clusterForTest } from './support/test-cluster.ts';
 
 it('keeps every acknowledged write through a reshard and a leader kill', async () => {
   const cluster = await clusterForTest({ nodes: 3, shards: 2 });

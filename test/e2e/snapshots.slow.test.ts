@@ -1,7 +1,7 @@
 /** `snapshots()` on real processes, while nodes are killed and the shards change. */
 import { expect, test } from 'vitest';
-import { startReshard, waitForPlan } from './support/resharding.js';
-import { clusterForTest } from './support/test-cluster.js';
+import { startReshard, waitForPlan } from './support/resharding.ts';
+import { clusterForTest } from './support/test-cluster.ts';
 
 const TRANSACTIONS = 500;
 const KEYS = ['a', 'b', 'c', 'd'].map((name) => `config/${name}`);

@@ -2,12 +2,12 @@
 import { type Dirent, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { QuorateClient } from '../../src/kv/client/index.js';
-import { forEachKey, keysNamed } from './support/keys.js';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { noise } from './support/noise.js';
-import { startReshard, waitForPlan } from './support/resharding.js';
-import { outputOf } from './support/test-cluster.js';
+import type { QuorateClient } from '../../src/kv/client/index.ts';
+import { forEachKey, keysNamed } from './support/keys.ts';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
+import { noise } from './support/noise.ts';
+import { startReshard, waitForPlan } from './support/resharding.ts';
+import { outputOf } from './support/test-cluster.ts';
 
 const KEYS = keysNamed('moved/', 400);
 const VALUE_BYTES = 20_000;

@@ -4,10 +4,10 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { type LocalNode, until } from './support/local-cluster.js';
-import { freePorts } from './support/ports.js';
-import { clusterForTest } from './support/test-cluster.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { type LocalNode, until } from './support/local-cluster.ts';
+import { freePorts } from './support/ports.ts';
+import { clusterForTest } from './support/test-cluster.ts';
 
 const READY_MS = 90_000;
 

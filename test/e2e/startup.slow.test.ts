@@ -3,10 +3,10 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { RespClient } from '../../src/kv/chaos/support/resp-client.js';
-import { LocalCluster, until } from './support/local-cluster.js';
-import { clusterForTest } from './support/test-cluster.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { RespClient } from '../../src/kv/chaos/support/resp-client.ts';
+import { LocalCluster, until } from './support/local-cluster.ts';
+import { clusterForTest } from './support/test-cluster.ts';
 
 /** Lists the modules loaded by all threads, from `NODE_V8_COVERAGE` reports. */
 function filesLoaded(reports: string): string[] {

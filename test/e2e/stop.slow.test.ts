@@ -1,9 +1,9 @@
 /** Stops real nodes while a majority depends on them. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { keyPath, rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { type LocalNode, until } from './support/local-cluster.js';
-import { clusterForTest, failure, outputOf, runOn } from './support/test-cluster.js';
+import { keyPath, rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { type LocalNode, until } from './support/local-cluster.ts';
+import { clusterForTest, failure, outputOf, runOn } from './support/test-cluster.ts';
 
 /** Writes through `node` on a few connections, without retries, until the test ends. */
 function startWriters(node: LocalNode) {

@@ -3,8 +3,8 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, utimesSync 
 import { getPriority } from 'node:os';
 import { Worker } from 'node:worker_threads';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { fill } from '../bench/support/workload.js';
-import { clusterForTest } from './support/test-cluster.js';
+import { fill } from '../bench/support/workload.ts';
+import { clusterForTest } from './support/test-cluster.ts';
 
 /** The threads with another priority than the main thread, in the order of their creation. */
 const loweredThreads = (pid: number) =>

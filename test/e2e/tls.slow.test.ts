@@ -7,13 +7,13 @@ import { join } from 'node:path';
 import { connect } from 'node:tls';
 import { afterEach, expect, it, onTestFinished } from 'vitest';
 import { stringify } from 'yaml';
-import { rawRequest, setAccess } from '../../src/kv/chaos/support/raw-http.js';
-import { QuorateClient } from '../../src/kv/client/index.js';
-import { openTcpTransport } from '../../src/raft/index.js';
-import { runCli } from '../kv/cli/run-cli.js';
-import { systemClock, systemRandom } from '../raft/transport/system-clock.js';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { outputOf } from './support/test-cluster.js';
+import { rawRequest, setAccess } from '../../src/kv/chaos/support/raw-http.ts';
+import { QuorateClient } from '../../src/kv/client/index.ts';
+import { openTcpTransport } from '../../src/raft/index.ts';
+import { runCli } from '../kv/cli/run-cli.ts';
+import { systemClock, systemRandom } from '../raft/transport/system-clock.ts';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.ts';
+import { outputOf } from './support/test-cluster.ts';
 
 const WAIT_MS = 30_000;
 

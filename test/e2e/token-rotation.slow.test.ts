@@ -4,10 +4,10 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { startFollower } from './support/follower.js';
-import { LocalCluster } from './support/local-cluster.js';
-import { PROGRAM } from './support/program.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { startFollower } from './support/follower.ts';
+import { LocalCluster } from './support/local-cluster.ts';
+import { PROGRAM } from './support/program.ts';
 
 const NEW_TOKEN = 'the-token-after-the-rotation';
 const WAIT = { timeout: 30_000 };

@@ -1,9 +1,9 @@
 /** Traces from an application, through the client and real nodes, to an OTLP receiver. */
 
 import { expect, test } from 'vitest';
-import { startCollector } from '../support/otlp-collector.js';
-import { traceApplication } from '../support/traced-application.js';
-import { clusterForTest } from './support/test-cluster.js';
+import { startCollector } from '../support/otlp-collector.ts';
+import { traceApplication } from '../support/traced-application.ts';
+import { clusterForTest } from './support/test-cluster.ts';
 
 interface ResourceSpans {
   resource: { attributes: { key: string; value: { stringValue: string } }[] };

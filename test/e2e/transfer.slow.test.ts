@@ -5,11 +5,11 @@ import { readFileSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import { afterAll, expect, onTestFinished, test } from 'vitest';
-import { QuorateClient } from '../../src/kv/client/index.js';
-import { cleanEnvironment, runCli } from '../kv/cli/run-cli.js';
-import { LocalCluster, until } from './support/local-cluster.js';
-import { freePorts } from './support/ports.js';
-import { PROGRAM } from './support/program.js';
+import { QuorateClient } from '../../src/kv/client/index.ts';
+import { cleanEnvironment, runCli } from '../kv/cli/run-cli.ts';
+import { LocalCluster, until } from './support/local-cluster.ts';
+import { freePorts } from './support/ports.ts';
+import { PROGRAM } from './support/program.ts';
 
 const primary = await LocalCluster.start({ nodes: 2 });
 const standby = await LocalCluster.start({ nodes: 2, shards: 3, secure: true });

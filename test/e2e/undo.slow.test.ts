@@ -5,10 +5,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { expect, it, onTestFinished } from 'vitest';
 import { parse } from 'yaml';
-import { jsonOf, rawRequest } from '../../src/kv/chaos/support/raw-http.js';
-import { startFollower } from './support/follower.js';
-import type { LocalClusterOptions } from './support/local-cluster.js';
-import { clusterForTest, failure, outputOf, runOn } from './support/test-cluster.js';
+import { jsonOf, rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { startFollower } from './support/follower.ts';
+import type { LocalClusterOptions } from './support/local-cluster.ts';
+import { clusterForTest, failure, outputOf, runOn } from './support/test-cluster.ts';
 
 const RUNBOOK = readFileSync(new URL('../../docs/runbooks/mistaken-delete.md', import.meta.url), 'utf8');
 

@@ -5,12 +5,12 @@
 import { spawnSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { describe, expect, it, onTestFinished, type TestContext } from 'vitest';
-import { Child } from '../support/child.js';
-import { temporaryDirectory } from '../support/temporary-directory.js';
-import { type WalkStep, walkIn } from '../support/walks.js';
-import { nodeEnvironment } from './support/local-cluster.js';
-import { DEV_OFFSETS, freePortWith } from './support/ports.js';
-import { PROGRAM } from './support/program.js';
+import { Child } from '../support/child.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { type WalkStep, walkIn } from '../support/walks.ts';
+import { nodeEnvironment } from './support/local-cluster.ts';
+import { DEV_OFFSETS, freePortWith } from './support/ports.ts';
+import { PROGRAM } from './support/program.ts';
 
 /** Loading and deleting 100,000 keys can take minutes on a busy machine. */
 const RESHARD_HANG_MS = 600_000;

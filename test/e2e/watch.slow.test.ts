@@ -1,7 +1,7 @@
 /** `GET /v1/watch` on real processes, sockets and LevelDB. */
 import { EventSourceParserStream } from 'eventsource-parser/stream';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { LocalCluster } from './support/local-cluster.js';
+import { LocalCluster } from './support/local-cluster.ts';
 
 let cluster: LocalCluster;
 beforeAll(async () => {

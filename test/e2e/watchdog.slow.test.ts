@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { clusterForTest } from './support/test-cluster.js';
+import { clusterForTest } from './support/test-cluster.ts';
 
 const ENDLESS_ON_SIGNAL = encodeURIComponent('process.on("SIGUSR2", () => { for (;;); })');
 

@@ -1,7 +1,7 @@
 /** Checks the chart's backups, and restores one after the loss of all data volumes. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { eventually, podNames, type Release } from './release.js';
+import { eventually, podNames, type Release } from './release.ts';
 
 const RUNBOOK = new URL('../../docs/runbooks/lost-cluster-kubernetes.md', import.meta.url);
 const DEPLOYMENT = 'deployment/quorate-backup';

@@ -1,7 +1,7 @@
 /** Runs the Kubernetes example of the chaos guide in the writer's pod, where the name of the Service resolves. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import type { Release } from './release.js';
+import type { Release } from './release.ts';
 
 const GUIDE = new URL('../../docs/operators/chaos.md', import.meta.url);
 

@@ -2,10 +2,10 @@
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import manifest from '../../package.json' with { type: 'json' };
-import { readFlags, someOf } from '../command-line.js';
-import { buildRelease, RELEASES } from '../e2e/upgrade/previous-release.js';
-import { Release } from './release.js';
-import { STEPS, type Step } from './steps.js';
+import { readFlags, someOf } from '../command-line.ts';
+import { buildRelease, RELEASES } from '../e2e/upgrade/previous-release.ts';
+import { Release } from './release.ts';
+import { STEPS, type Step } from './steps.ts';
 
 /** Well below the pods' grace period, which a pod would use up if it waited for peers that are stopping too. */
 const MAX_UNINSTALL_MS = 30_000;

@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
-import { until } from '../../src/kv/chaos/support/until.js';
-import type { ClusterView } from '../../src/kv/client/index.js';
-import type { Commands } from './writer.js';
+import { until } from '../../src/kv/chaos/support/until.ts';
+import type { ClusterView } from '../../src/kv/client/index.ts';
+import type { Commands } from './writer.ts';
 
 const CHART = join(import.meta.dirname, '../../deploy/helm');
 const WAIT_MS = 420_000;

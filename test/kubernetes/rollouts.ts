@@ -1,7 +1,7 @@
 /** Rollouts and restarts that meet a cluster with pods that are down. */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { eventually, podNames, type Release } from './release.js';
+import { eventually, podNames, type Release } from './release.ts';
 
 /** Longer than a pod takes to stop when nothing delays it. */
 const HOLD_MS = 30_000;

@@ -1,10 +1,10 @@
 /** The operations that run while clients write, in order. Each step leaves a healthy cluster. */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { loseAndRestore, takeScheduledBackup, whenBackedUp } from './backups.js';
-import { runChaosExample } from './chaos.js';
-import { imageFlag, podNames, type Release } from './release.js';
-import { repairBrokenRollout, restartAllWithPodDown, restartWithPodDown } from './rollouts.js';
+import { loseAndRestore, takeScheduledBackup, whenBackedUp } from './backups.ts';
+import { runChaosExample } from './chaos.ts';
+import { imageFlag, podNames, type Release } from './release.ts';
+import { repairBrokenRollout, restartAllWithPodDown, restartWithPodDown } from './rollouts.ts';
 
 export interface Step {
   /** Requests may fail in an unplanned step, but no acknowledged write may be lost. */

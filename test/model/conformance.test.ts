@@ -5,12 +5,12 @@
 import { readFileSync } from 'node:fs';
 import { runInNewContext } from 'node:vm';
 import { describe, expect, it } from 'vitest';
-import * as guards from '../../src/kv/storage/store/migration/move-guards.js';
-import { SlotControl } from '../../src/kv/storage/store/state/slot-control.js';
-import { MoveOutcome, SlotState } from '../../src/shardctrl/index.js';
-import { cell, type GuardedKind, type SlotStatus } from '../sim/invariants/migration/guards-table.js';
-import { MODEL, read, violations } from './spin.js';
-import { VARIANTS } from './variants.js';
+import * as guards from '../../src/kv/storage/store/migration/move-guards.ts';
+import { SlotControl } from '../../src/kv/storage/store/state/slot-control.ts';
+import { MoveOutcome, SlotState } from '../../src/shardctrl/index.ts';
+import { cell, type GuardedKind, type SlotStatus } from '../sim/invariants/migration/guards-table.ts';
+import { MODEL, read, violations } from './spin.ts';
+import { VARIANTS } from './variants.ts';
 
 const model = readFileSync(MODEL, 'utf8');
 

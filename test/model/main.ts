@@ -1,10 +1,10 @@
 /** `npm run model`: verifies the Promela models, and checks that removing any guard yields a counterexample. */
-import { readFlags, whole } from '../command-line.js';
-import { RANGE_LOCK_VARIANTS } from './range-lock-variants.js';
-import { SHARED_COMMIT_VARIANTS } from './shared-commit-variants.js';
-import { check, type Limits, missingTools } from './spin.js';
-import { TXN_VARIANTS } from './txn-variants.js';
-import { VARIANTS, type Variant } from './variants.js';
+import { readFlags, whole } from '../command-line.ts';
+import { RANGE_LOCK_VARIANTS } from './range-lock-variants.ts';
+import { SHARED_COMMIT_VARIANTS } from './shared-commit-variants.ts';
+import { check, type Limits, missingTools } from './spin.ts';
+import { TXN_VARIANTS } from './txn-variants.ts';
+import { VARIANTS, type Variant } from './variants.ts';
 
 const flags = readFlags(
   {

@@ -1,5 +1,5 @@
 /** The variants of range-locks.pml: the full model, and the model without each guard. */
-import type { Finding, Variant } from './variants.js';
+import type { Finding, Variant } from './variants.ts';
 
 type Defines = Variant['defines'];
 

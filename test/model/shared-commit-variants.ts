@@ -1,5 +1,5 @@
 /** The variants of shared-commit.pml: the full model in each setting, and the model without each guard. */
-import type { Finding, Variant } from './variants.js';
+import type { Finding, Variant } from './variants.ts';
 
 const ANCHOR_MOVES = { MOVED: 0 };
 const BUSY_KEY_MOVES = { MOVED: 1 };

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Finding, Variant } from './variants.js';
+import type { Finding, Variant } from './variants.ts';
 
 export const MODEL: string = join(import.meta.dirname, 'move.pml');
 

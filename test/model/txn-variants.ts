@@ -1,5 +1,5 @@
 /** The variants of txn.pml: the full model with either slot migrating, and the model without each guard. */
-import type { Finding, Variant } from './variants.js';
+import type { Finding, Variant } from './variants.ts';
 
 const ANCHOR = { MOVED: 0 };
 const OTHER_KEY = { MOVED: 1 };

@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest';
-import { every } from '../../src/raft/index.js';
-import { SimClock, SimScheduler } from '../support/clock.js';
+import { every } from '../../src/raft/index.ts';
+import { SimClock, SimScheduler } from '../support/clock.ts';
 
 function start(periodsMs: readonly number[]) {
   const scheduler = new SimScheduler();

@@ -4,8 +4,8 @@
  */
 
 import { expect, it } from 'vitest';
-import type { EngineRange } from '../../src/raft/index.js';
-import { SeededRandom } from '../../src/seeded-random.js';
+import type { EngineRange } from '../../src/raft/index.ts';
+import { SeededRandom } from '../../src/seeded-random.ts';
 import {
   assessBalance,
   ControllerStateMachine,
@@ -15,17 +15,17 @@ import {
   type ShardMap,
   SLOT_COUNT,
   type SlotRanges,
-} from '../../src/shardctrl/index.js';
-import type { DriverOptions } from '../../src/shardctrl/leader-scope.js';
-import { nextRepair } from '../../src/shardctrl/membership/member-repair.js';
-import { nextRebuild } from '../../src/shardctrl/membership/rebuild.js';
-import { PlanDriver } from '../../src/shardctrl/migration/plan-driver.js';
-import { DRIVER_DEFAULTS } from '../../src/shardctrl/model/driver-settings.js';
-import { planByCount } from '../../src/shardctrl/planner/count-planner.js';
-import { ReceiptAudit } from '../../src/shardctrl/planner/receipt-audit.js';
-import { planBySize } from '../../src/shardctrl/planner/size-planner.js';
-import { MemoryController, nodeOf, receiptOf } from './support/memory-controller.js';
-import { shrinkWithoutConfirmation } from './support/plan-world.js';
+} from '../../src/shardctrl/index.ts';
+import type { DriverOptions } from '../../src/shardctrl/leader-scope.ts';
+import { nextRepair } from '../../src/shardctrl/membership/member-repair.ts';
+import { nextRebuild } from '../../src/shardctrl/membership/rebuild.ts';
+import { PlanDriver } from '../../src/shardctrl/migration/plan-driver.ts';
+import { DRIVER_DEFAULTS } from '../../src/shardctrl/model/driver-settings.ts';
+import { planByCount } from '../../src/shardctrl/planner/count-planner.ts';
+import { ReceiptAudit } from '../../src/shardctrl/planner/receipt-audit.ts';
+import { planBySize } from '../../src/shardctrl/planner/size-planner.ts';
+import { MemoryController, nodeOf, receiptOf } from './support/memory-controller.ts';
+import { shrinkWithoutConfirmation } from './support/plan-world.ts';
 
 /** Sums user and system time, because Linux only samples the split and either part alone may read 0. */
 function cpuMs(run: () => void): number {

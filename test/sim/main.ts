@@ -1,13 +1,13 @@
 /** `npm run sim`: runs seeds and reports violations. Exits with 1 if a seed fails, and 2 on a usage error. */
-import { readFlags, valued, whole } from '../command-line.js';
-import { commitNumber } from '../commit.js';
-import { FAULTS, type Fault } from './faults/catalog.js';
-import { type Coverage, describeCoverage } from './runner/coverage.js';
-import { runJobs } from './runner/pool.js';
-import { shrink } from './runner/shrink.js';
-import { Simulation, type SimulationResult } from './runner/simulation.js';
-import type { Job } from './runner/worker.js';
-import { SCENARIOS } from './scenarios/all.js';
+import { readFlags, valued, whole } from '../command-line.ts';
+import { commitNumber } from '../commit.ts';
+import { FAULTS, type Fault } from './faults/catalog.ts';
+import { type Coverage, describeCoverage } from './runner/coverage.ts';
+import { runJobs } from './runner/pool.ts';
+import { shrink } from './runner/shrink.ts';
+import { Simulation, type SimulationResult } from './runner/simulation.ts';
+import type { Job } from './runner/worker.ts';
+import { SCENARIOS } from './scenarios/all.ts';
 
 const flags = readFlags(
   {

@@ -1,7 +1,7 @@
 /** Issues certificates for tests. */
-import { DAY_MS } from '../../src/kv/api/auth/certificate-days.js';
-import { issueAuthority, issueCertificate, type KeyPair } from '../../src/kv/config/tls/issue.js';
-import { NODE_NAME_SUFFIX, type TransportTls } from '../../src/raft/index.js';
+import { DAY_MS } from '../../src/kv/api/auth/certificate-days.ts';
+import { issueAuthority, issueCertificate, type KeyPair } from '../../src/kv/config/tls/issue.ts';
+import { NODE_NAME_SUFFIX, type TransportTls } from '../../src/raft/index.ts';
 
 export const newAuthority = (parent?: KeyPair): Promise<KeyPair> => issueAuthority(Date.now() + 2 * DAY_MS, parent);
 

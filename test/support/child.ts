@@ -2,7 +2,7 @@
 import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished } from 'vitest';
-import { cleanEnvironment } from '../kv/cli/run-cli.js';
+import { cleanEnvironment } from '../kv/cli/run-cli.ts';
 
 export class Child {
   out = '';

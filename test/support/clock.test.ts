@@ -1,6 +1,6 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { SimClock, SimScheduler } from './clock.js';
+import { SimClock, SimScheduler } from './clock.ts';
 
 describe('SimScheduler', () => {
   it('detects a loop that never advances time', { tags: 'slow' }, async () => {
@@ -15,7 +15,7 @@ describe('SimScheduler', () => {
 
   it('runs events in order of time, then of scheduling', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(fc.tuple(fc.nat(20), fc.boolean())), async (plan) => {
+      fc.property(fc.array(fc.tuple(fc.nat(20), fc.boolean())), async (plan) => {
         const scheduler = new SimScheduler();
         const ran: number[] = [];
         const timers = plan.map(([at], i) => scheduler.at(at, () => ran.push(i)));

@@ -8,8 +8,8 @@
  * Node drains its tick and microtask queues between `setImmediate` callbacks, so each event runs in its own immediate.
  * Immediates are queued in batches because an event loop turn costs about 0.7 µs and an immediate only 0.07 µs.
  */
-import type { Clock, Timer } from '../../src/raft/index.js';
-import { EventHeap } from './event-heap.js';
+import type { Clock, Timer } from '../../src/raft/index.ts';
+import { EventHeap } from './event-heap.ts';
 
 class SimEvent implements Timer {
   readonly atMs: number;

@@ -1,13 +1,13 @@
 /** Takes a backup of a simulated cluster into memory. The real writer compresses on threads, outside simulated time. */
 import { deepStrictEqual, ok } from 'node:assert';
-import { decodeStoredItem, RecordTally, splitRecords } from '../../src/kv/api/format/backup-page.js';
-import { encodeKeyRecord, type PageRecord } from '../../src/kv/api/format/page-codec.js';
-import { decodeRecord } from '../../src/kv/api/format/record-codec.js';
-import type { KvRecord } from '../../src/kv/storage/store/index.js';
-import type { Manifest } from '../../src/kv/tools/backup/archive/manifest.js';
-import { type CreateOptions, createBackup, type Writer } from '../../src/kv/tools/backup/create-backup.js';
-import type { SimScheduler } from './clock.js';
-import { clientClock } from './sim-http.js';
+import { decodeStoredItem, RecordTally, splitRecords } from '../../src/kv/api/format/backup-page.ts';
+import { encodeKeyRecord, type PageRecord } from '../../src/kv/api/format/page-codec.ts';
+import { decodeRecord } from '../../src/kv/api/format/record-codec.ts';
+import type { KvRecord } from '../../src/kv/storage/store/index.ts';
+import type { Manifest } from '../../src/kv/tools/backup/archive/manifest.ts';
+import { type CreateOptions, createBackup, type Writer } from '../../src/kv/tools/backup/create-backup.ts';
+import type { SimScheduler } from './clock.ts';
+import { clientClock } from './sim-http.ts';
 
 export interface CollectedBackup {
   readonly manifest: Manifest;

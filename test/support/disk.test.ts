@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { SeededRandom } from '../../src/seeded-random.js';
-import { SimDisk } from './disk.js';
-import { ProcessGone } from './process-gone.js';
+import { SeededRandom } from '../../src/seeded-random.ts';
+import { SimDisk } from './disk.ts';
+import { ProcessGone } from './process-gone.ts';
 
 describe('SimDisk.interrupt', () => {
   const BYTES = Buffer.from('x');

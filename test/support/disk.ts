@@ -7,9 +7,9 @@
  * A failed sync marks unwritten blocks clean, as ext4 and XFS do: reads still see the data, later syncs skip it unless
  * it is rewritten, and a power cut loses it (Rebello et al., ATC'20).
  */
-import type { Random } from '../../src/raft/index.js';
-import type { LogFile, LogFiles } from '../../src/raft/log/index.js';
-import { ProcessGone } from './process-gone.js';
+import type { Random } from '../../src/raft/index.ts';
+import type { LogFile, LogFiles } from '../../src/raft/log/index.ts';
+import { ProcessGone } from './process-gone.ts';
 
 export interface SimDiskOptions {
   readonly random: Random;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { Entry, LogWrite, RecoveredGroup } from '../../src/raft/index.js';
-import { DurableLog } from './durable-log.js';
+import type { Entry, LogWrite, RecoveredGroup } from '../../src/raft/index.ts';
+import { DurableLog } from './durable-log.ts';
 
 describe('DurableLog', () => {
   const entry = (index: number, term: number) => ({ index, term, kind: 0, data: Buffer.alloc(0) }) as unknown as Entry;

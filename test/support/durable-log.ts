@@ -2,7 +2,7 @@
  * An independent record of what a node's log has acknowledged as durable: hard state and entry terms per group. It
  * outlives the process, so recovery can be checked against it.
  */
-import type { GroupId, LogWrite, RecoveredGroup } from '../../src/raft/index.js';
+import type { GroupId, LogWrite, RecoveredGroup } from '../../src/raft/index.ts';
 
 /** The durable Raft state that a replica's peers may rely on. */
 export interface PersistedState {

@@ -1,7 +1,7 @@
 /** Serves the data routes without sockets, for the simulator's clients. */
-import { ANONYMOUS, type Caller } from '../../src/kv/api/auth/access.js';
-import type { KvService } from '../../src/kv/api/index.js';
-import { accept, bodyBytesMax, bodyTooLarge, dispatch, resourceOf } from '../../src/kv/server/http/data/dispatch.js';
+import { ANONYMOUS, type Caller } from '../../src/kv/api/auth/access.ts';
+import type { KvService } from '../../src/kv/api/index.ts';
+import { accept, bodyBytesMax, bodyTooLarge, dispatch, resourceOf } from '../../src/kv/server/http/data/dispatch.ts';
 import {
   EMPTY_BODY,
   type HttpResponse,
@@ -9,7 +9,7 @@ import {
   noSuchPath,
   type ResponseStream,
   rejectionResponse,
-} from '../../src/kv/server/http/server/response.js';
+} from '../../src/kv/server/http/server/response.ts';
 
 /** May do everything, and is not audited. */
 export const TRUSTED_CALLER: Caller = {

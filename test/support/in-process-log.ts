@@ -2,13 +2,13 @@
  * A `LogStorage` that runs on the caller's thread, with the same group commit as production. The caller schedules each
  * step, which lets the simulator model disk latency.
  */
-import type { Entry, GroupId, Index, Term } from '../../src/raft/core/index.js';
-import { asError, LogClosedError } from '../../src/raft/log/segments/log-error.js';
-import type { LogFiles } from '../../src/raft/log/segments/log-files.js';
-import { type OpenedLog, SegmentedLog, type SegmentedLogOptions } from '../../src/raft/log/segments/segmented-log.js';
-import { entriesOf, toRecovered } from '../../src/raft/log/segments/stored-group.js';
-import { type BatchWaiters, WriteBatcher } from '../../src/raft/log/write-batcher.js';
-import type { LogStats, LogStorage, LogWrite, RecoveredGroup } from '../../src/raft/ports.js';
+import type { Entry, GroupId, Index, Term } from '../../src/raft/core/index.ts';
+import { asError, LogClosedError } from '../../src/raft/log/segments/log-error.ts';
+import type { LogFiles } from '../../src/raft/log/segments/log-files.ts';
+import { type OpenedLog, SegmentedLog, type SegmentedLogOptions } from '../../src/raft/log/segments/segmented-log.ts';
+import { entriesOf, toRecovered } from '../../src/raft/log/segments/stored-group.ts';
+import { type BatchWaiters, WriteBatcher } from '../../src/raft/log/write-batcher.ts';
+import type { LogStats, LogStorage, LogWrite, RecoveredGroup } from '../../src/raft/ports.ts';
 
 /** When to run a step: `write` soon, `sync` after the disk's latency, `retry` after a delay on a full disk. */
 type LogStep = 'write' | 'sync' | 'retry';

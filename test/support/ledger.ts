@@ -1,6 +1,6 @@
 /** A bank with a record of each transfer, from which a copy can be checked for whole transactions and their order. */
 import { expect } from 'vitest';
-import type { QuorateClient } from '../../src/kv/client/index.js';
+import type { QuorateClient } from '../../src/kv/client/index.ts';
 
 const ACCOUNTS = 12;
 

@@ -1,12 +1,12 @@
 /** Writes the files that a continuous backup would write over hours, without a cluster and without waiting. */
 import { randomBytes } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
-import { decodeStoredItem, joinRecords, RecordTally } from '../../src/kv/api/format/backup-page.js';
-import { BackupWriter } from '../../src/kv/tools/backup/archive/backup-writer.js';
-import { folderOf, readAhead, type Target } from '../../src/kv/tools/backup/archive/target.js';
-import { baseFolder, encodePoint, type Point, pointFolder } from '../../src/kv/tools/backup/points/point-file.js';
-import { ALL_SLOTS } from '../../src/shardctrl/index.js';
-import { keyRecord } from '../kv/tools/backup/sample-backup.js';
+import { decodeStoredItem, joinRecords, RecordTally } from '../../src/kv/api/format/backup-page.ts';
+import { BackupWriter } from '../../src/kv/tools/backup/archive/backup-writer.ts';
+import { folderOf, readAhead, type Target } from '../../src/kv/tools/backup/archive/target.ts';
+import { baseFolder, encodePoint, type Point, pointFolder } from '../../src/kv/tools/backup/points/point-file.ts';
+import { ALL_SLOTS } from '../../src/shardctrl/index.ts';
+import { keyRecord } from '../kv/tools/backup/sample-backup.ts';
 
 const INTERVAL_MS = 10_000;
 /** A prime, so that the changes are scattered, and reach every key before they repeat. */

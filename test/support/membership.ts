@@ -1,7 +1,7 @@
 /** Helpers for membership tests on a `SimCluster`. */
 import { expect } from 'vitest';
-import { groupsOf, type ShardMap } from '../../src/shardctrl/index.js';
-import type { SimCluster } from './sim-cluster.js';
+import { groupsOf, type ShardMap } from '../../src/shardctrl/index.ts';
+import type { SimCluster } from './sim-cluster.ts';
 
 const KEYS = Array.from({ length: 120 }, (_, i) => `key-${i}`);
 

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { Channel, type PeerAddress } from '../../src/raft/index.js';
-import { SeededRandom } from '../../src/seeded-random.js';
-import { SimClock, SimScheduler } from './clock.js';
-import { type NetworkFaults, SimNetwork } from './network.js';
-import { SimTransport } from './transport/sim-transport.js';
+import { Channel, type PeerAddress } from '../../src/raft/index.ts';
+import { SeededRandom } from '../../src/seeded-random.ts';
+import { SimClock, SimScheduler } from './clock.ts';
+import { type NetworkFaults, SimNetwork } from './network.ts';
+import { SimTransport } from './transport/sim-transport.ts';
 
 /** Three connected nodes and a log of all they see. */
 class Trio {

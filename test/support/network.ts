@@ -6,9 +6,9 @@
  * tolerate it: single frames can be lost and, on `unordered` channels, duplicated or reordered.
  */
 
-import { Channel, type NodeId, type Random } from '../../src/raft/index.js';
-import type { SeededRandom } from '../../src/seeded-random.js';
-import type { SimClock, SimScheduler } from './clock.js';
+import { Channel, type NodeId, type Random } from '../../src/raft/index.ts';
+import type { SeededRandom } from '../../src/seeded-random.ts';
+import type { SimClock, SimScheduler } from './clock.ts';
 
 /** A process's transport, as seen by the network and its connections. */
 export interface Endpoint {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { SeededRandom } from '../../src/seeded-random.js';
+import { SeededRandom } from '../../src/seeded-random.ts';
 
 describe('SeededRandom', () => {
   it('is deterministic, and forks independent streams', () => {

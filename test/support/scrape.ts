@@ -1,8 +1,8 @@
 /** Scrapes the metrics of a simulated node through the real exporter. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { nodeMetrics } from '../../src/kv/telemetry/metrics/node.js';
-import { startTelemetry, type Telemetry } from '../../src/kv/telemetry/telemetry.js';
-import type { SimCluster } from './sim-cluster.js';
+import { nodeMetrics } from '../../src/kv/telemetry/metrics/node.ts';
+import { startTelemetry, type Telemetry } from '../../src/kv/telemetry/telemetry.ts';
+import type { SimCluster } from './sim-cluster.ts';
 
 export const metricsText = (telemetry: Telemetry): Promise<string> =>
   new Promise((end) =>

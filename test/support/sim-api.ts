@@ -1,19 +1,19 @@
 /** Serves a node's data and admin routes without sockets or Express. */
-import { ok } from '../../src/kv/api/result.js';
-import type { ClusterNode } from '../../src/kv/node/index.js';
-import { createEndpoints, type Endpoint } from '../../src/kv/server/http/admin/endpoints.js';
-import { resourceOf } from '../../src/kv/server/http/data/dispatch.js';
-import { parseJson } from '../../src/kv/server/http/server/json-input.js';
-import { parseQuery, pathEnd } from '../../src/kv/server/http/server/query.js';
-import { checkCluster } from '../../src/kv/server/http/server/request-headers.js';
+import { ok } from '../../src/kv/api/result.ts';
+import type { ClusterNode } from '../../src/kv/node/index.ts';
+import { createEndpoints, type Endpoint } from '../../src/kv/server/http/admin/endpoints.ts';
+import { resourceOf } from '../../src/kv/server/http/data/dispatch.ts';
+import { parseJson } from '../../src/kv/server/http/server/json-input.ts';
+import { parseQuery, pathEnd } from '../../src/kv/server/http/server/query.ts';
+import { checkCluster } from '../../src/kv/server/http/server/request-headers.ts';
 import {
   type HttpResponse,
   noSuchPath,
   problemResponse,
   rejectionResponse,
-} from '../../src/kv/server/http/server/response.js';
-import { type Exchange, type ExchangeResponse, exchangeResponse, handleApi } from './http-exchange.js';
-import { ROOT_TOKEN } from './sim-auth.js';
+} from '../../src/kv/server/http/server/response.ts';
+import { type Exchange, type ExchangeResponse, exchangeResponse, handleApi } from './http-exchange.ts';
+import { ROOT_TOKEN } from './sim-auth.ts';
 
 /** A request without an `Authorization` header has the root token, so that any client runs on a secure cluster. */
 export async function serveRequest(node: ClusterNode, request: Exchange): Promise<ExchangeResponse> {

@@ -1,6 +1,6 @@
 /** Authentication settings for simulated nodes. */
-import { type AuthSettings, hashToken } from '../../src/kv/auth/authenticator.js';
-import { createPrincipal } from '../../src/kv/auth/principal.js';
+import { type AuthSettings, hashToken } from '../../src/kv/auth/authenticator.ts';
+import { createPrincipal } from '../../src/kv/auth/principal.ts';
 
 export const ROOT_TOKEN = 'the-simulated-root-token';
 

@@ -3,8 +3,8 @@
  * partitions nodes itself, and time advances only while it waits.
  */
 
-import type { AuthSettings } from '../../src/kv/auth/authenticator.js';
-import { DrainedWhileDownError } from '../../src/kv/cluster/peers/decommission.js';
+import type { AuthSettings } from '../../src/kv/auth/authenticator.ts';
+import { DrainedWhileDownError } from '../../src/kv/cluster/peers/decommission.ts';
 import type {
   ApiError,
   ClusterNode,
@@ -13,20 +13,20 @@ import type {
   ListRangeRequest,
   RequestContext,
   Result,
-} from '../../src/kv/node/index.js';
-import type { KvStateMachine } from '../../src/kv/storage/store/index.js';
-import { EventLog } from '../../src/kv/telemetry/monitor/event-log.js';
-import type { RaftSettings, Replica } from '../../src/raft/index.js';
-import { SeededRandom } from '../../src/seeded-random.js';
-import { type ControllerStateMachine, NEWEST_LEVEL } from '../../src/shardctrl/index.js';
-import { SimClock, SimScheduler } from './clock.js';
-import { SimDisk } from './disk.js';
-import { type CrashKind, SimEngines } from './engine/sim-engine.js';
-import { SimNetwork } from './network.js';
-import { SEED_OFFSET } from './seed-offset.js';
-import { SimHttp } from './sim-http.js';
-import { SEGMENT_BYTES, SimLog } from './sim-log.js';
-import { addressOf, SimMachine } from './sim-machine.js';
+} from '../../src/kv/node/index.ts';
+import type { KvStateMachine } from '../../src/kv/storage/store/index.ts';
+import { EventLog } from '../../src/kv/telemetry/monitor/event-log.ts';
+import type { RaftSettings, Replica } from '../../src/raft/index.ts';
+import { SeededRandom } from '../../src/seeded-random.ts';
+import { type ControllerStateMachine, NEWEST_LEVEL } from '../../src/shardctrl/index.ts';
+import { SimClock, SimScheduler } from './clock.ts';
+import { SimDisk } from './disk.ts';
+import { type CrashKind, SimEngines } from './engine/sim-engine.ts';
+import { SimNetwork } from './network.ts';
+import { SEED_OFFSET } from './seed-offset.ts';
+import { SimHttp } from './sim-http.ts';
+import { SEGMENT_BYTES, SimLog } from './sim-log.ts';
+import { addressOf, SimMachine } from './sim-machine.ts';
 
 const MIB = 1024 * 1024;
 const RAFT: RaftSettings = {

@@ -1,14 +1,14 @@
 /** Runs a continuous backup of a simulated cluster, and reads its points. */
 import { ok } from 'node:assert';
 import { gzipSync } from 'node:zlib';
-import { decodeStoredItem } from '../../src/kv/api/format/backup-page.js';
-import { decodeRecord } from '../../src/kv/api/format/record-codec.js';
-import type { KvRecord } from '../../src/kv/storage/store/index.js';
-import type { Restorable } from '../../src/kv/tools/backup/archive/backup-reader.js';
-import { StorageError } from '../../src/kv/tools/backup/archive/target.js';
-import { ContinuousBackup, type FollowOptions } from '../../src/kv/tools/backup/points/continuous-backup.js';
-import type { SimScheduler } from './clock.js';
-import { clientClock } from './sim-http.js';
+import { decodeStoredItem } from '../../src/kv/api/format/backup-page.ts';
+import { decodeRecord } from '../../src/kv/api/format/record-codec.ts';
+import type { KvRecord } from '../../src/kv/storage/store/index.ts';
+import type { Restorable } from '../../src/kv/tools/backup/archive/backup-reader.ts';
+import { StorageError } from '../../src/kv/tools/backup/archive/target.ts';
+import { ContinuousBackup, type FollowOptions } from '../../src/kv/tools/backup/points/continuous-backup.ts';
+import type { SimScheduler } from './clock.ts';
+import { clientClock } from './sim-http.ts';
 
 export interface SimFollowOptions extends Partial<FollowOptions> {
   readonly client: FollowOptions['client'];

@@ -9,13 +9,13 @@ import {
   type HttpSend,
   NotSent,
   QuorateClient,
-} from '../../src/kv/client/index.js';
-import type { ClientClock } from '../../src/kv/client/system-ports.js';
-import type { ResponseStream } from '../../src/kv/server/http/server/response.js';
-import type { SeededRandom } from '../../src/seeded-random.js';
-import type { SimScheduler } from './clock.js';
-import { serveRequest } from './sim-api.js';
-import type { SimMachine } from './sim-machine.js';
+} from '../../src/kv/client/index.ts';
+import type { ClientClock } from '../../src/kv/client/system-ports.ts';
+import type { ResponseStream } from '../../src/kv/server/http/server/response.ts';
+import type { SeededRandom } from '../../src/seeded-random.ts';
+import type { SimScheduler } from './clock.ts';
+import { serveRequest } from './sim-api.ts';
+import type { SimMachine } from './sim-machine.ts';
 
 type HttpHost = Pick<SimMachine, 'node' | 'clock' | 'onCrash'>;
 

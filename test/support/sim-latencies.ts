@@ -1,9 +1,9 @@
 /** Measures what clients that never retry see of a fault or a change in a simulated cluster. */
 import { expect } from 'vitest';
-import { type PlainConnection, plainRequests } from '../workloads/plain-requests.js';
-import { serveRequest } from './sim-api.js';
-import type { SimCluster } from './sim-cluster.js';
-import { SimRedis } from './sim-redis.js';
+import { type PlainConnection, plainRequests } from '../workloads/plain-requests.ts';
+import { serveRequest } from './sim-api.ts';
+import type { SimCluster } from './sim-cluster.ts';
+import { SimRedis } from './sim-redis.ts';
 
 interface Clients {
   /** The node of each client. */

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { EntryKind, type LogWrite } from '../../src/raft/index.js';
-import { SeededRandom } from '../../src/seeded-random.js';
-import { SimClock, SimScheduler } from './clock.js';
-import { SimDisk } from './disk.js';
-import { DurableLog } from './durable-log.js';
-import { recoverAfterPowerCut, SimLog } from './sim-log.js';
+import { EntryKind, type LogWrite } from '../../src/raft/index.ts';
+import { SeededRandom } from '../../src/seeded-random.ts';
+import { SimClock, SimScheduler } from './clock.ts';
+import { SimDisk } from './disk.ts';
+import { DurableLog } from './durable-log.ts';
+import { recoverAfterPowerCut, SimLog } from './sim-log.ts';
 
 const GROUP = 1;
 const entriesOf = (from: number, to: number): LogWrite =>

@@ -15,12 +15,12 @@ import type {
   Random,
   RecoveredGroup,
   Term,
-} from '../../src/raft/index.js';
-import { DurationHistogram } from '../../src/raft/index.js';
-import { type DiskCopy, SimDisk } from './disk.js';
-import { DurableLog } from './durable-log.js';
-import { openInProcessLog } from './in-process-log.js';
-import { never } from './process-gone.js';
+} from '../../src/raft/index.ts';
+import { DurationHistogram } from '../../src/raft/index.ts';
+import { type DiskCopy, SimDisk } from './disk.ts';
+import { DurableLog } from './durable-log.ts';
+import { openInProcessLog } from './in-process-log.ts';
+import { never } from './process-gone.ts';
 
 export interface SimLogOptions {
   readonly disk: SimDisk;

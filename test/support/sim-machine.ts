@@ -3,16 +3,16 @@
  * Integration tests use it through `SimCluster`, and the simulator extends it with faults.
  */
 
-import { ClusterNode, type NodeHooks, type NodePorts, type NodeSetup } from '../../src/kv/node/index.js';
-import type { Clock, PeerAddress } from '../../src/raft/index.js';
-import type { SeededRandom } from '../../src/seeded-random.js';
-import { FIRST_LEVEL, NEWEST_LEVEL } from '../../src/shardctrl/index.js';
-import type { SimClock } from './clock.js';
-import type { SimDisk } from './disk.js';
-import { type CrashKind, SimEngines, type SimEnginesOptions } from './engine/sim-engine.js';
-import type { SimNetwork } from './network.js';
-import { openIdleLog, type SimLog } from './sim-log.js';
-import { SimTransport } from './transport/sim-transport.js';
+import { ClusterNode, type NodeHooks, type NodePorts, type NodeSetup } from '../../src/kv/node/index.ts';
+import type { Clock, PeerAddress } from '../../src/raft/index.ts';
+import type { SeededRandom } from '../../src/seeded-random.ts';
+import { FIRST_LEVEL, NEWEST_LEVEL } from '../../src/shardctrl/index.ts';
+import type { SimClock } from './clock.ts';
+import type { SimDisk } from './disk.ts';
+import { type CrashKind, SimEngines, type SimEnginesOptions } from './engine/sim-engine.ts';
+import type { SimNetwork } from './network.ts';
+import { openIdleLog, type SimLog } from './sim-log.ts';
+import { SimTransport } from './transport/sim-transport.ts';
 
 /** A node's initial peer address. */
 export const addressOf = (id: string): string => `${id}:7101`;

@@ -1,18 +1,18 @@
 /** Connections of the Redis protocol to a simulated cluster, without sockets. */
 
-import { UNLIMITED } from '../../src/kv/api/limits/allowance.js';
-import { parseReply, type Resp } from '../../src/kv/chaos/support/resp-client.js';
-import type { ClusterNode } from '../../src/kv/node/index.js';
-import { ServerFigures } from '../../src/kv/redis/connections/server-figures.js';
-import { ClientSession, type SessionServices } from '../../src/kv/redis/connections/session.js';
-import { encodeReply, type Reply } from '../../src/kv/redis/protocol/reply.js';
-import { Hub } from '../../src/kv/redis/pubsub/hub.js';
-import { ScriptCache } from '../../src/kv/redis/scripts/script-cache.js';
-import { SharedScripts } from '../../src/kv/redis/scripts/shared-scripts.js';
-import { Executor } from '../../src/kv/redis/steps/executor.js';
-import type { ScriptRunner } from '../../src/kv/redis/steps/step.js';
-import { SeededRandom } from '../../src/seeded-random.js';
-import type { SimCluster } from './sim-cluster.js';
+import { UNLIMITED } from '../../src/kv/api/limits/allowance.ts';
+import { parseReply, type Resp } from '../../src/kv/chaos/support/resp-client.ts';
+import type { ClusterNode } from '../../src/kv/node/index.ts';
+import { ServerFigures } from '../../src/kv/redis/connections/server-figures.ts';
+import { ClientSession, type SessionServices } from '../../src/kv/redis/connections/session.ts';
+import { encodeReply, type Reply } from '../../src/kv/redis/protocol/reply.ts';
+import { Hub } from '../../src/kv/redis/pubsub/hub.ts';
+import { ScriptCache } from '../../src/kv/redis/scripts/script-cache.ts';
+import { SharedScripts } from '../../src/kv/redis/scripts/shared-scripts.ts';
+import { Executor } from '../../src/kv/redis/steps/executor.ts';
+import type { ScriptRunner } from '../../src/kv/redis/steps/step.ts';
+import { SeededRandom } from '../../src/seeded-random.ts';
+import type { SimCluster } from './sim-cluster.ts';
 
 type Command = string | readonly (string | number)[];
 

@@ -1,7 +1,7 @@
 /** Makes one resource of a simulated machine slow. */
-import type { Resource } from '../../src/kv/cluster/peers/delay-meter.js';
-import type { SimNetwork } from './network.js';
-import type { SimMachine } from './sim-machine.js';
+import type { Resource } from '../../src/kv/cluster/peers/delay-meter.ts';
+import type { SimNetwork } from './network.ts';
+import type { SimMachine } from './sim-machine.ts';
 
 /** A throttled process runs for this share of each period. */
 const CPU_SHARE = 0.1;

@@ -1,9 +1,9 @@
 /** Damages LevelDB's table files in place, so that a process that has them open sees the change. */
 import { closeSync, openSync, readFileSync, truncateSync, writeSync } from 'node:fs';
 import type { TestContext } from 'vitest';
-import { levelBuild } from '../../src/kv/storage/engine/index.js';
-import { FOOTER_BYTES, type Handle, handlesIn, readFooter } from '../../src/kv/storage/engine/recovery/table-format.js';
-import type { Lehmer } from '../kv/storage/engine/level-image.js';
+import { levelBuild } from '../../src/kv/storage/engine/index.ts';
+import { FOOTER_BYTES, type Handle, handlesIn, readFooter } from '../../src/kv/storage/engine/recovery/table-format.ts';
+import type { Lehmer } from '../kv/storage/engine/level-image.ts';
 
 export const TABLE_PARTS = ['data', 'index', 'filter', 'meta index', 'footer'] as const;
 export type TablePart = (typeof TABLE_PARTS)[number];

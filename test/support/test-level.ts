@@ -1,5 +1,5 @@
 /** A feature level that no release has, with which tests exercise upgrades. */
-import { NEWEST_LEVEL } from '../../src/shardctrl/index.js';
+import { NEWEST_LEVEL } from '../../src/shardctrl/index.ts';
 
 export const TEST_LEVEL = NEWEST_LEVEL + 1;
 

@@ -1,6 +1,6 @@
 /** Throttles for tests of the components that do background work. */
-import { Throttle } from '../../src/kv/cluster/throttle/throttle.js';
-import type { Clock } from '../../src/raft/index.js';
+import { Throttle } from '../../src/kv/cluster/throttle/throttle.ts';
+import type { Clock } from '../../src/raft/index.ts';
 
 /** A controller with a constant rate. It has no target, and so grants no fair share. */
 export const fixedController = (rate: number, minRate = rate) => ({

@@ -2,9 +2,9 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { tmpdir } from 'node:os';
-import { RespClient } from '../../src/kv/chaos/support/resp-client.js';
-import { until } from '../../src/kv/chaos/support/until.js';
-import { freePorts } from '../e2e/support/ports.js';
+import { RespClient } from '../../src/kv/chaos/support/resp-client.ts';
+import { until } from '../../src/kv/chaos/support/until.ts';
+import { freePorts } from '../e2e/support/ports.ts';
 
 export interface Valkey {
   /** `redis://127.0.0.1:PORT` */

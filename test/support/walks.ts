@@ -1,5 +1,5 @@
 /** Reads the commands that a page tells its reader to run, and the output that it promises. */
-import { readRepositoryFile } from './repository.js';
+import { readRepositoryFile } from './repository.ts';
 
 export interface WalkStep {
   /** The content of one `sh` block. */

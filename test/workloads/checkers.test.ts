@@ -1,12 +1,12 @@
 /** Shows each checker a valid history, and then calls that contradict it. Evidence is given by position in the history. */
 import { describe, expect, it } from 'vitest';
-import { bankChecker } from '../../src/kv/chaos/workloads/bank.js';
-import { busyKeyChecker } from '../../src/kv/chaos/workloads/busy-key/workload.js';
-import type { Call } from '../../src/kv/chaos/workloads/calls.js';
-import { leasesChecker } from '../../src/kv/chaos/workloads/leases/checker.js';
-import { locksChecker } from '../../src/kv/chaos/workloads/locks/checker.js';
-import { multiKeyChecker } from '../../src/kv/chaos/workloads/multi-key.js';
-import { replay } from './replay.js';
+import { bankChecker } from '../../src/kv/chaos/workloads/bank.ts';
+import { busyKeyChecker } from '../../src/kv/chaos/workloads/busy-key/workload.ts';
+import type { Call } from '../../src/kv/chaos/workloads/calls.ts';
+import { leasesChecker } from '../../src/kv/chaos/workloads/leases/checker.ts';
+import { locksChecker } from '../../src/kv/chaos/workloads/locks/checker.ts';
+import { multiKeyChecker } from '../../src/kv/chaos/workloads/multi-key.ts';
+import { replay } from './replay.ts';
 
 type Calls = readonly Partial<Call>[];
 

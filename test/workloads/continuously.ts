@@ -1,11 +1,11 @@
 /** Runs a workload without pauses on a simulated cluster, which yields many more races than a simulator seed does. */
 import { expect, onTestFinished, vi } from 'vitest';
-import type { Call, CheckEnvironment, Checker, Environment } from '../../src/kv/chaos/workloads/calls.js';
-import type { WorkloadRun } from '../../src/kv/chaos/workloads/workload.js';
-import { TAG_AT } from '../../src/kv/storage/store/format/command-fields.js';
-import { txnFinish } from '../../src/kv/storage/store/txn/participant-commands.js';
-import { Replica } from '../../src/raft/runtime/replica.js';
-import { SimCluster, unwrap } from '../support/sim-cluster.js';
+import type { Call, CheckEnvironment, Checker, Environment } from '../../src/kv/chaos/workloads/calls.ts';
+import type { WorkloadRun } from '../../src/kv/chaos/workloads/workload.ts';
+import { TAG_AT } from '../../src/kv/storage/store/format/command-fields.ts';
+import { txnFinish } from '../../src/kv/storage/store/txn/participant-commands.ts';
+import { Replica } from '../../src/raft/runtime/replica.ts';
+import { SimCluster, unwrap } from '../support/sim-cluster.ts';
 
 interface Run {
   /** From 1 to 3. */

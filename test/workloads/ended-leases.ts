@@ -1,6 +1,6 @@
 /** Leases that end while one of their shards is unavailable. Each case throws if the lease still gets or keeps a lock. */
 import { equal } from 'node:assert/strict';
-import type { PlainClient } from './plain-client.js';
+import type { PlainClient } from './plain-client.ts';
 
 export interface Outage {
   readonly client: PlainClient;

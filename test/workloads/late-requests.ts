@@ -1,5 +1,5 @@
 /** Requests that would undo their client's later ones if they arrived late. The caller provides the delay. */
-import type { PlainClient, PlainRequest } from './plain-client.js';
+import type { PlainClient, PlainRequest } from './plain-client.ts';
 
 interface LateRequest extends PlainRequest {
   /** What the client does after it has given up on the request. */

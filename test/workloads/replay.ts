@@ -1,5 +1,5 @@
 /** Runs the checker of a workload on a history, as if it had been saved and read back. */
-import type { Call, CheckEnvironment, Checker } from '../../src/kv/chaos/workloads/calls.js';
+import type { Call, CheckEnvironment, Checker } from '../../src/kv/chaos/workloads/calls.ts';
 
 /** Returns each violation, with the names of its evidence. By default, calls succeed and run one after another. */
 export function replay(create: (env: CheckEnvironment) => Checker, calls: readonly Partial<Call>[], finishes = true) {

@@ -1,7 +1,7 @@
 /** Shows that the comparison of events with writes detects each kind of difference. */
 import { describe, expect, it } from 'vitest';
-import { watchChecker } from '../../src/kv/chaos/workloads/watch.js';
-import { replay } from './replay.js';
+import { watchChecker } from '../../src/kv/chaos/workloads/watch.ts';
+import { replay } from './replay.ts';
 
 function change(name: string, value: string | null, revision: string, version: number) {
   return [

@@ -15,11 +15,11 @@ import type {
   Session,
   TxnOutcome,
   TxnRequest,
-} from './data/keys.js';
-import type { LeaseService } from './data/leases.js';
-import type { CursorStore, MessageBus, PeerQueries } from './redis/broadcast.js';
-import type { ApiError, Result } from './result.js';
-import type { WatchRequest, WatchStream } from './watch/watch.js';
+} from './data/keys.ts';
+import type { LeaseService } from './data/leases.ts';
+import type { CursorStore, MessageBus, PeerQueries } from './redis/broadcast.ts';
+import type { ApiError, Result } from './result.ts';
+import type { WatchRequest, WatchStream } from './watch/watch.ts';
 
 export interface KvService {
   readonly leases: LeaseService;

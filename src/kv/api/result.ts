@@ -1,5 +1,5 @@
 /** The result type of API calls: a value, or an error to report to the client. */
-import type { ErrorCode } from './errors.js';
+import type { ErrorCode } from './errors.ts';
 
 export interface ApiError {
   readonly code: ErrorCode;

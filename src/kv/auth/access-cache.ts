@@ -2,11 +2,11 @@
  * A node's copy of the roles and tokens. It is confirmed by linearizable reads of the controller: a local controller
  * replica alone would not do, because it cannot tell that it is out of date.
  */
-import type { Clock } from '../../raft/index.js';
-import { type AccessTable, type StoredToken, tokenId } from '../../shardctrl/index.js';
-import type { Principal } from '../api/auth/access.js';
-import { sharedRead } from '../cluster/rpc/shared-read.js';
-import { createPrincipal, Role } from './principal.js';
+import type { Clock } from '../../raft/index.ts';
+import { type AccessTable, type StoredToken, tokenId } from '../../shardctrl/index.ts';
+import type { Principal } from '../api/auth/access.ts';
+import { sharedRead } from '../cluster/rpc/shared-read.ts';
+import { createPrincipal, Role } from './principal.ts';
 
 /** The pause after each read. Limits the load that unknown tokens can put on the controller. */
 const READ_GAP_MS = 25;

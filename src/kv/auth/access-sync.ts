@@ -1,9 +1,9 @@
 /** Reads roles and tokens from the controller, and tells nodes when they or the audited prefixes have changed. */
 import * as z from 'zod';
-import type { AccessTable } from '../../shardctrl/index.js';
-import type { Components } from '../cluster/components.js';
-import { gather } from '../cluster/rpc/gather.js';
-import { defineMethod, Method } from '../cluster/rpc/typed-rpc.js';
+import type { AccessTable } from '../../shardctrl/index.ts';
+import type { Components } from '../cluster/components.ts';
+import { gather } from '../cluster/rpc/gather.ts';
+import { defineMethod, Method } from '../cluster/rpc/typed-rpc.ts';
 
 const ANNOUNCE_TIMEOUT_MS = 500;
 

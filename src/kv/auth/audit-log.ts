@@ -1,17 +1,17 @@
 /** Records admin requests, denials and writes: who, what, from where and the result. Never a token or a value. */
-import type { Clock } from '../../raft/index.js';
+import type { Clock } from '../../raft/index.ts';
 import {
   ANONYMOUS,
   type AuditedResult,
   isAdminTarget,
   type Principal,
   type RequestOrigin,
-} from '../api/auth/access.js';
-import type { AuditedWrite } from '../api/auth/audited-write.js';
-import { withoutTokens } from '../api/auth/token.js';
-import { ERRORS } from '../api/errors.js';
-import type { ApiError } from '../api/result.js';
-import { encodedKey } from '../api/text/key-json.js';
+} from '../api/auth/access.ts';
+import type { AuditedWrite } from '../api/auth/audited-write.ts';
+import { withoutTokens } from '../api/auth/token.ts';
+import { ERRORS } from '../api/errors.ts';
+import type { ApiError } from '../api/result.ts';
+import { encodedKey } from '../api/text/key-json.ts';
 
 /**
  * Limits on the denials and rejections logged per window. A source is a valid token, or else an address, together with a

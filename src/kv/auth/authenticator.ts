@@ -1,14 +1,14 @@
 /** Identifies the sender of each request, and checks its rights for as long as it runs. */
 import { hash as digest } from 'node:crypto';
-import type { Clock, Timer } from '../../raft/index.js';
-import { tokenId } from '../../shardctrl/index.js';
-import { ANONYMOUS, type AuthService, type Caller, type Principal, type RequestOrigin } from '../api/auth/access.js';
-import { isGeneratedToken } from '../api/auth/token.js';
-import { idempotencyScope } from '../api/format/idempotency-codec.js';
-import { withTimeout } from '../cluster/rpc/waiting.js';
-import type { AccessCache } from './access-cache.js';
-import type { AuditLog } from './audit-log.js';
-import { RequestCaller, type Unverified, type Verifier } from './request-caller.js';
+import type { Clock, Timer } from '../../raft/index.ts';
+import { tokenId } from '../../shardctrl/index.ts';
+import { ANONYMOUS, type AuthService, type Caller, type Principal, type RequestOrigin } from '../api/auth/access.ts';
+import { isGeneratedToken } from '../api/auth/token.ts';
+import { idempotencyScope } from '../api/format/idempotency-codec.ts';
+import { withTimeout } from '../cluster/rpc/waiting.ts';
+import type { AccessCache } from './access-cache.ts';
+import type { AuditLog } from './audit-log.ts';
+import { RequestCaller, type Unverified, type Verifier } from './request-caller.ts';
 
 const POLL_MS = 500;
 /** How long a request waits for the controller if its token is not in the cache, or the cache is too old. */

@@ -2,10 +2,10 @@
  * Decides whether a node without the `auth` settings may serve clients. Such a node gives every caller all rights, so
  * it would expose a cluster whose other nodes require tokens. See docs/design/access-control.md, "Nodes without auth".
  */
-import type { NodeId } from '../../raft/index.js';
-import type { Components } from '../cluster/components.js';
-import type { Markers } from '../cluster/peers/markers.js';
-import type { AuthMode, Heartbeat } from '../cluster/peers/node-liveness.js';
+import type { NodeId } from '../../raft/index.ts';
+import type { Components } from '../cluster/components.ts';
+import type { Markers } from '../cluster/peers/markers.ts';
+import type { AuthMode, Heartbeat } from '../cluster/peers/node-liveness.ts';
 
 /** How long the last open nodes wait for their turn once most members require tokens, counted from the latest of those. */
 export const MAX_ROLLOUT_PAUSE_MS = 600_000;

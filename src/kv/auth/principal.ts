@@ -1,7 +1,7 @@
 /** Decides what a set of roles allows. Keys are compared as decoded bytes, whatever their encoding in a request. */
-import type { Grant, Limits, Principal, Requirement } from '../api/auth/access.js';
-import { rangeOf } from '../api/data/key-range.js';
-import type { KeyRange } from '../api/index.js';
+import type { Grant, Limits, Principal, Requirement } from '../api/auth/access.ts';
+import { rangeOf } from '../api/data/key-range.ts';
+import type { KeyRange } from '../api/index.ts';
 
 export const BUILT_IN_ROLES = new Map<string, readonly Grant[]>([
   ['admin', [{ prefix: '', access: 'readwrite' }]],

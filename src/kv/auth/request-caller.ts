@@ -1,9 +1,9 @@
 /** The sender of one request. Each check verifies the token again, because an upload or a watch can outlast it. */
-import type { AuditedResult, Caller, Principal, RequestOrigin, Requirement } from '../api/auth/access.js';
-import type { AuditedWrite } from '../api/auth/audited-write.js';
-import { type ApiError, type Failure, fail } from '../api/result.js';
-import type { AuditLog, DenialReason } from './audit-log.js';
-import { describeUnmet } from './principal.js';
+import type { AuditedResult, Caller, Principal, RequestOrigin, Requirement } from '../api/auth/access.ts';
+import type { AuditedWrite } from '../api/auth/audited-write.ts';
+import { type ApiError, type Failure, fail } from '../api/result.ts';
+import type { AuditLog, DenialReason } from './audit-log.ts';
+import { describeUnmet } from './principal.ts';
 
 const UNVERIFIED = {
   missing_token: fail('unauthenticated', 'a token is required; send it as "Authorization: Bearer <token>"'),

@@ -3,12 +3,12 @@
  * A file has one token or `sha256:<hash>` per line, and may have comment lines that start with `#`.
  */
 import { readFileSync } from 'node:fs';
-import type { Clock, EventSink } from '../../raft/index.js';
-import { withoutTokens } from '../api/auth/token.js';
-import { decodeUtf8 } from '../api/text/utf8.js';
-import type { AuthConfig } from '../config/config.js';
-import { type AuthSettings, hashToken } from './authenticator.js';
-import { createPrincipal } from './principal.js';
+import type { Clock, EventSink } from '../../raft/index.ts';
+import { withoutTokens } from '../api/auth/token.ts';
+import { decodeUtf8 } from '../api/text/utf8.ts';
+import type { AuthConfig } from '../config/config.ts';
+import { type AuthSettings, hashToken } from './authenticator.ts';
+import { createPrincipal } from './principal.ts';
 
 const RELOAD_MS = 1_000;
 const NO_HASHES: ReadonlySet<string> = new Set();

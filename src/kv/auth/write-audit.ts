@@ -2,10 +2,10 @@
  * Writes an audit record for each key that a request changes under a prefix of the setting `audit_writes`. The node
  * that received the request does so, because no other node has the caller's identity. See docs/design/access-control.md.
  */
-import { asBuffer } from '../../raft/byte-reader.js';
-import type { SpliceCommand } from '../api/data/keys.js';
-import { entryKey } from '../api/data/log-keys.js';
-import { FINGERPRINT_BYTES } from '../api/format/idempotency-codec.js';
+import { asBuffer } from '../../raft/byte-reader.ts';
+import type { SpliceCommand } from '../api/data/keys.ts';
+import { entryKey } from '../api/data/log-keys.ts';
+import { FINGERPRINT_BYTES } from '../api/format/idempotency-codec.ts';
 import type {
   ApiError,
   AuditedOperation,
@@ -19,8 +19,8 @@ import type {
   TxnOutcome,
   TxnRequest,
   Writer,
-} from '../api/index.js';
-import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
+} from '../api/index.ts';
+import type { ShardMapCache } from '../cluster/map/shard-map-cache.ts';
 
 type Execute<Batch> = (...call: [...Parameters<KvService['execute']>, batch?: Batch]) => void;
 

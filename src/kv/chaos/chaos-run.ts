@@ -2,16 +2,16 @@
 import { setMaxListeners } from 'node:events';
 import { availableParallelism, loadavg } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
-import type { SeededRandom } from '../../seeded-random.js';
-import { AvailabilityProbe } from './monitor/availability-probe.js';
-import type { ClusterMonitor } from './monitor/cluster-monitor.js';
-import type { Journal } from './monitor/journal.js';
-import type { ChaosOptions } from './options.js';
-import { type Judgement, judgeHistories } from './report/judge.js';
-import type { RunRecord, Untested } from './report/run-record.js';
-import { sleep } from './support/sleep.js';
-import type { Testbed } from './testbed/testbed.js';
-import { WorkloadSet } from './workloads/workload-set.js';
+import type { SeededRandom } from '../../seeded-random.ts';
+import { AvailabilityProbe } from './monitor/availability-probe.ts';
+import type { ClusterMonitor } from './monitor/cluster-monitor.ts';
+import type { Journal } from './monitor/journal.ts';
+import type { ChaosOptions } from './options.ts';
+import { type Judgement, judgeHistories } from './report/judge.ts';
+import type { RunRecord, Untested } from './report/run-record.ts';
+import { sleep } from './support/sleep.ts';
+import type { Testbed } from './testbed/testbed.ts';
+import { WorkloadSet } from './workloads/workload-set.ts';
 
 const POLL_MS = 1_000;
 const PROGRESS_MS = 10_000;

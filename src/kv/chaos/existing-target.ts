@@ -1,25 +1,25 @@
 /** A cluster that the operator runs, and that may hold other data. The run changes it only as it was told to. */
 
 import { join } from 'node:path';
-import type { SeededRandom } from '../../seeded-random.js';
-import { NEWEST_LEVEL } from '../../shardctrl/index.js';
-import { withoutLogin } from '../api/text/url.js';
-import { type ClusterView, type MapView, QuorateClient } from '../client/index.js';
-import { type DriverContext, newPrefix, type Target } from './chaos-run.js';
-import { FaultDriver } from './drivers/fault-driver.js';
-import { MAX_MOVED_SLOTS, reshardAndReturn, SPLIT_WEIGHT_RATIO, transferLeaders } from './existing/changes.js';
-import { undoAll } from './existing/undo.js';
-import { UndoLog } from './existing/undo-log.js';
-import { ClusterMonitor } from './monitor/cluster-monitor.js';
-import type { Journal } from './monitor/journal.js';
-import { isOver, Plans } from './monitor/plans.js';
-import { operatorCommand } from './nemeses/operator-command.js';
-import type { ChaosOptions, Connection, ExistingCluster } from './options.js';
-import { clusterJudgement, type Judgement } from './report/judge.js';
-import type { Untested } from './report/run-record.js';
-import { InputError } from './support/input-error.js';
-import { setAccess } from './support/raw-http.js';
-import type { Workload } from './workloads/workload.js';
+import type { SeededRandom } from '../../seeded-random.ts';
+import { NEWEST_LEVEL } from '../../shardctrl/index.ts';
+import { withoutLogin } from '../api/text/url.ts';
+import { type ClusterView, type MapView, QuorateClient } from '../client/index.ts';
+import { type DriverContext, newPrefix, type Target } from './chaos-run.ts';
+import { FaultDriver } from './drivers/fault-driver.ts';
+import { MAX_MOVED_SLOTS, reshardAndReturn, SPLIT_WEIGHT_RATIO, transferLeaders } from './existing/changes.ts';
+import { undoAll } from './existing/undo.ts';
+import { UndoLog } from './existing/undo-log.ts';
+import { ClusterMonitor } from './monitor/cluster-monitor.ts';
+import type { Journal } from './monitor/journal.ts';
+import { isOver, Plans } from './monitor/plans.ts';
+import { operatorCommand } from './nemeses/operator-command.ts';
+import type { ChaosOptions, Connection, ExistingCluster } from './options.ts';
+import { clusterJudgement, type Judgement } from './report/judge.ts';
+import type { Untested } from './report/run-record.ts';
+import { InputError } from './support/input-error.ts';
+import { setAccess } from './support/raw-http.ts';
+import type { Workload } from './workloads/workload.ts';
 
 type Options = ChaosOptions & { readonly cluster: ExistingCluster };
 

@@ -1,31 +1,31 @@
 /** The work of `quorate chaos`, which is the only command that loads this folder. See docs/operators/chaos.md. */
 
-import { SeededRandom } from '../../seeded-random.js';
-import { ChaosRun, type Target } from './chaos-run.js';
-import { undoAll } from './existing/undo.js';
-import { UndoLog } from './existing/undo-log.js';
-import { connect, describeChanges, ExistingTarget, inspect } from './existing-target.js';
-import { LocalTarget } from './local-target.js';
-import { Journal } from './monitor/journal.js';
-import { Plans } from './monitor/plans.js';
-import type { ChaosOptions, Connection, ExistingCluster, LocalCluster } from './options.js';
-import { checkNotRunning, claimDirectory, keepLogs } from './report/directory.js';
-import { eventsOf, outcomeFields, readReport, writeReport } from './report/files.js';
-import { judgeHistories } from './report/judge.js';
-import { summarize } from './report/summary.js';
-import { renderRecheck, renderSummary } from './report/terminal.js';
-import { EXIT, verdictOf } from './report/verdict.js';
-import { detectMachine, needsIsolation, planRun } from './run-plan.js';
-import { InputError } from './support/input-error.js';
-import { currentIsolation, enterIsolation, possibleIsolation, runIsolated } from './testbed/isolation.js';
-import type { Program } from './testbed/process-cluster.js';
-import { ScratchDirectory } from './testbed/scratch-directory.js';
-import { Testbed } from './testbed/testbed.js';
+import { SeededRandom } from '../../seeded-random.ts';
+import { ChaosRun, type Target } from './chaos-run.ts';
+import { undoAll } from './existing/undo.ts';
+import { UndoLog } from './existing/undo-log.ts';
+import { connect, describeChanges, ExistingTarget, inspect } from './existing-target.ts';
+import { LocalTarget } from './local-target.ts';
+import { Journal } from './monitor/journal.ts';
+import { Plans } from './monitor/plans.ts';
+import type { ChaosOptions, Connection, ExistingCluster, LocalCluster } from './options.ts';
+import { checkNotRunning, claimDirectory, keepLogs } from './report/directory.ts';
+import { eventsOf, outcomeFields, readReport, writeReport } from './report/files.ts';
+import { judgeHistories } from './report/judge.ts';
+import { summarize } from './report/summary.ts';
+import { renderRecheck, renderSummary } from './report/terminal.ts';
+import { EXIT, verdictOf } from './report/verdict.ts';
+import { detectMachine, needsIsolation, planRun } from './run-plan.ts';
+import { InputError } from './support/input-error.ts';
+import { currentIsolation, enterIsolation, possibleIsolation, runIsolated } from './testbed/isolation.ts';
+import type { Program } from './testbed/process-cluster.ts';
+import { ScratchDirectory } from './testbed/scratch-directory.ts';
+import { Testbed } from './testbed/testbed.ts';
 
-export { type ChaosOptions, type Connection, catalog, selectNemeses, selectWorkloads } from './options.js';
-export { defaultDirectory } from './report/directory.js';
-export { EXIT } from './report/verdict.js';
-export { InputError } from './support/input-error.js';
+export { type ChaosOptions, type Connection, catalog, selectNemeses, selectWorkloads } from './options.ts';
+export { defaultDirectory } from './report/directory.ts';
+export { EXIT } from './report/verdict.ts';
+export { InputError } from './support/input-error.ts';
 
 const MIB = 1024 * 1024;
 /** A tmpfs takes memory when it is filled, so it is the smaller one. */

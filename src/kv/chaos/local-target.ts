@@ -1,22 +1,22 @@
 /** A cluster that the run starts itself, and so can break in every way. */
 
-import type { SeededRandom } from '../../seeded-random.js';
-import { QuorateClient } from '../client/index.js';
-import { type DriverContext, MAX_COMPLETE_RUN_MS, newPrefix, type Target } from './chaos-run.js';
-import { FaultDriver } from './drivers/fault-driver.js';
-import { MEMBERSHIP_KINDS, MembershipDriver } from './drivers/membership-driver.js';
-import { RESHARD_KINDS, ReshardDriver } from './drivers/reshard-driver.js';
-import { ClusterMonitor } from './monitor/cluster-monitor.js';
-import type { Journal } from './monitor/journal.js';
-import { LogCheck } from './monitor/log-check.js';
-import { Plans } from './monitor/plans.js';
-import type { FaultContext } from './nemeses/nemesis.js';
-import type { ChaosOptions, LocalCluster } from './options.js';
-import { clusterJudgement, type Judgement } from './report/judge.js';
-import type { Untested } from './report/run-record.js';
-import type { RunPlan } from './run-plan.js';
-import { sleep } from './support/sleep.js';
-import type { Testbed } from './testbed/testbed.js';
+import type { SeededRandom } from '../../seeded-random.ts';
+import { QuorateClient } from '../client/index.ts';
+import { type DriverContext, MAX_COMPLETE_RUN_MS, newPrefix, type Target } from './chaos-run.ts';
+import { FaultDriver } from './drivers/fault-driver.ts';
+import { MEMBERSHIP_KINDS, MembershipDriver } from './drivers/membership-driver.ts';
+import { RESHARD_KINDS, ReshardDriver } from './drivers/reshard-driver.ts';
+import { ClusterMonitor } from './monitor/cluster-monitor.ts';
+import type { Journal } from './monitor/journal.ts';
+import { LogCheck } from './monitor/log-check.ts';
+import { Plans } from './monitor/plans.ts';
+import type { FaultContext } from './nemeses/nemesis.ts';
+import type { ChaosOptions, LocalCluster } from './options.ts';
+import { clusterJudgement, type Judgement } from './report/judge.ts';
+import type { Untested } from './report/run-record.ts';
+import type { RunPlan } from './run-plan.ts';
+import { sleep } from './support/sleep.ts';
+import type { Testbed } from './testbed/testbed.ts';
 
 /** Time allowed for pending operations to finish during recovery. Generous, for slow machines. */
 const END_LIMIT_MS = 60_000;

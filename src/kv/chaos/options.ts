@@ -1,10 +1,10 @@
 /** The options of a run, and the names that `--nemesis` and `--workload` accept. */
-import type { Background, Nemesis } from './nemeses/nemesis.js';
-import type { OperatorCommands } from './nemeses/operator-command.js';
-import { BACKGROUND, FAMILIES, NEMESES, nemesesNamed } from './nemeses/registry.js';
-import { InputError } from './support/input-error.js';
-import { WORKLOADS } from './workloads/registry.js';
-import type { Workload } from './workloads/workload.js';
+import type { Background, Nemesis } from './nemeses/nemesis.ts';
+import type { OperatorCommands } from './nemeses/operator-command.ts';
+import { BACKGROUND, FAMILIES, NEMESES, nemesesNamed } from './nemeses/registry.ts';
+import { InputError } from './support/input-error.ts';
+import { WORKLOADS } from './workloads/registry.ts';
+import type { Workload } from './workloads/workload.ts';
 
 export interface LocalCluster {
   readonly kind: 'local';

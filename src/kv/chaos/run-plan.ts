@@ -1,12 +1,12 @@
 /** Decides which of the selected nemeses this machine supports, and records why the others cannot run. */
-import type { Capability, Nemesis } from './nemeses/nemesis.js';
-import { hasNetem } from './network/namespace-links.js';
-import type { ChaosOptions, LocalCluster, Selection } from './options.js';
-import type { Untested } from './report/run-record.js';
-import { InputError } from './support/input-error.js';
-import { type DiskKind, Disks } from './testbed/disks.js';
-import { findFaketime } from './testbed/fake-clocks.js';
-import type { Isolation } from './testbed/isolation.js';
+import type { Capability, Nemesis } from './nemeses/nemesis.ts';
+import { hasNetem } from './network/namespace-links.ts';
+import type { ChaosOptions, LocalCluster, Selection } from './options.ts';
+import type { Untested } from './report/run-record.ts';
+import { InputError } from './support/input-error.ts';
+import { type DiskKind, Disks } from './testbed/disks.ts';
+import { findFaketime } from './testbed/fake-clocks.ts';
+import type { Isolation } from './testbed/isolation.ts';
 
 export interface RunPlan {
   readonly nemeses: readonly Nemesis[];

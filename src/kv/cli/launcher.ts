@@ -4,8 +4,8 @@
  * because loading an ES module starts libuv's thread pool, whose size is fixed from then on. As PID 1, it also does
  * the work of an init process.
  */
-import { exitOnUnhandledSignals, runAsInit } from './node/pid-1.js';
-import { tuneRuntime } from './node/runtime-flags.js';
+import { exitOnUnhandledSignals, runAsInit } from './node/pid-1.ts';
+import { tuneRuntime } from './node/runtime-flags.ts';
 
 /** Global options, each of which has a value, may precede the command. */
 const command = process.argv
@@ -26,5 +26,5 @@ if (command === 'node' && process.pid === 1) {
   if (command === 'node') tuneRuntime();
   else removeFetch();
   if (process.pid === 1) exitOnUnhandledSignals();
-  void import('./main.js');
+  void import('./main.ts');
 }

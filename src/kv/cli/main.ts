@@ -1,8 +1,8 @@
 /** Runs the command line of this process. `launcher.ts` loads it. */
 
-import { exitOnStdoutError } from './common/output.js';
-import { terminateWithNpm } from './common/stop-signals.js';
-import { run } from './program.js';
+import { exitOnStdoutError } from './common/output.ts';
+import { terminateWithNpm } from './common/stop-signals.ts';
+import { run } from './program.ts';
 
 process.stdout.on('error', exitOnStdoutError);
 

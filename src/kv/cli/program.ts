@@ -1,8 +1,8 @@
 /** Builds the yargs parser and runs a command line. Commands import heavy modules lazily, to keep startup fast. */
 
 import yargs, { type Argv } from 'yargs';
-import { flagName, SETTINGS } from '../config/config-settings.js';
-import { readVersion } from '../config/resources/version.js';
+import { flagName, SETTINGS } from '../config/config-settings.ts';
+import { readVersion } from '../config/resources/version.ts';
 import {
   beforeSeparator,
   checkBooleanFlags,
@@ -15,50 +15,50 @@ import {
   unmarkArguments,
   withFlagNames,
   withoutMarks,
-} from './args/argv.js';
-import { type Command, commandTree, definitionOf, readCommandLine } from './args/command-tree.js';
-import { type GlobalOptions, withGlobalOptions } from './args/options.js';
-import { expandPaths } from './args/paths.js';
-import { correctedLine, unknownCommand, unknownFlag, withOperandHint } from './args/suggestions.js';
-import { rolesCommand } from './commands/access/roles.js';
-import { tokensCommand } from './commands/access/tokens.js';
-import { backupCommand } from './commands/backup/backup.js';
-import { restoreCommand } from './commands/backup/restore.js';
-import { benchCommand } from './commands/bench/bench.js';
-import { certsCommand } from './commands/certs.js';
-import { chaosCommand } from './commands/chaos.js';
-import { compactCommand } from './commands/cluster/compact.js';
-import { eventsCommand } from './commands/cluster/events.js';
-import { mapCommand } from './commands/cluster/map.js';
-import { nodesCommand } from './commands/cluster/nodes.js';
-import { recoverCommand } from './commands/cluster/recover.js';
-import { settingsCommand } from './commands/cluster/settings.js';
-import { shardsCommand } from './commands/cluster/shards.js';
-import { statusCommand } from './commands/cluster/status.js';
-import { upgradeCommand } from './commands/cluster/upgrade.js';
-import { verifyCommand } from './commands/cluster/verify.js';
-import { devCommand } from './commands/dev.js';
-import { delCommand } from './commands/keys/del.js';
-import { getCommand } from './commands/keys/get.js';
-import { incrCommand } from './commands/keys/incr.js';
-import { leaseCommand } from './commands/keys/lease.js';
-import { listCommand } from './commands/keys/list.js';
-import { locateCommand } from './commands/keys/locate.js';
-import { lockCommand, lockStatusCommand } from './commands/keys/lock.js';
-import { logCommand } from './commands/keys/log.js';
-import { putCommand } from './commands/keys/put.js';
-import { touchCommand } from './commands/keys/touch.js';
-import { txnCommand } from './commands/keys/txn.js';
-import { watchCommand } from './commands/keys/watch.js';
-import { configCommand, nodeCommand, probeCommand } from './commands/node.js';
-import { balanceCommand } from './commands/reshard/balance.js';
-import { moveCommand } from './commands/reshard/move.js';
-import { reshardCommand } from './commands/reshard/reshard.js';
-import { exportCommand } from './commands/transfer/export.js';
-import { importCommand } from './commands/transfer/import.js';
-import { mirrorCommand } from './commands/transfer/mirror.js';
-import { describeError, ExitCode, UsageError, WrongOperand } from './common/errors.js';
-import { info } from './common/output.js';
+} from './args/argv.ts';
+import { type Command, commandTree, definitionOf, readCommandLine } from './args/command-tree.ts';
+import { type GlobalOptions, withGlobalOptions } from './args/options.ts';
+import { expandPaths } from './args/paths.ts';
+import { correctedLine, unknownCommand, unknownFlag, withOperandHint } from './args/suggestions.ts';
+import { rolesCommand } from './commands/access/roles.ts';
+import { tokensCommand } from './commands/access/tokens.ts';
+import { backupCommand } from './commands/backup/backup.ts';
+import { restoreCommand } from './commands/backup/restore.ts';
+import { benchCommand } from './commands/bench/bench.ts';
+import { certsCommand } from './commands/certs.ts';
+import { chaosCommand } from './commands/chaos.ts';
+import { compactCommand } from './commands/cluster/compact.ts';
+import { eventsCommand } from './commands/cluster/events.ts';
+import { mapCommand } from './commands/cluster/map.ts';
+import { nodesCommand } from './commands/cluster/nodes.ts';
+import { recoverCommand } from './commands/cluster/recover.ts';
+import { settingsCommand } from './commands/cluster/settings.ts';
+import { shardsCommand } from './commands/cluster/shards.ts';
+import { statusCommand } from './commands/cluster/status.ts';
+import { upgradeCommand } from './commands/cluster/upgrade.ts';
+import { verifyCommand } from './commands/cluster/verify.ts';
+import { devCommand } from './commands/dev.ts';
+import { delCommand } from './commands/keys/del.ts';
+import { getCommand } from './commands/keys/get.ts';
+import { incrCommand } from './commands/keys/incr.ts';
+import { leaseCommand } from './commands/keys/lease.ts';
+import { listCommand } from './commands/keys/list.ts';
+import { locateCommand } from './commands/keys/locate.ts';
+import { lockCommand, lockStatusCommand } from './commands/keys/lock.ts';
+import { logCommand } from './commands/keys/log.ts';
+import { putCommand } from './commands/keys/put.ts';
+import { touchCommand } from './commands/keys/touch.ts';
+import { txnCommand } from './commands/keys/txn.ts';
+import { watchCommand } from './commands/keys/watch.ts';
+import { configCommand, nodeCommand, probeCommand } from './commands/node.ts';
+import { balanceCommand } from './commands/reshard/balance.ts';
+import { moveCommand } from './commands/reshard/move.ts';
+import { reshardCommand } from './commands/reshard/reshard.ts';
+import { exportCommand } from './commands/transfer/export.ts';
+import { importCommand } from './commands/transfer/import.ts';
+import { mirrorCommand } from './commands/transfer/mirror.ts';
+import { describeError, ExitCode, UsageError, WrongOperand } from './common/errors.ts';
+import { info } from './common/output.ts';
 
 const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[] = [
   devCommand,

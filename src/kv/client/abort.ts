@@ -1,5 +1,5 @@
 /** Helpers for waiting with an `AbortSignal`. */
-import type { ClientClock } from './system-ports.js';
+import type { ClientClock } from './system-ports.ts';
 
 const listenersBySignal = new WeakMap<AbortSignal, Set<() => void>>();
 export const ignore = (): void => {};

@@ -3,11 +3,11 @@
  * would reject is the `QuorateError` that it would return.
  */
 
-import { LEASE_ID } from '../api/data/leases.js';
-import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../api/limits/cluster-limits.js';
-import { parseDuration } from '../api/text/duration.js';
-import { isWord } from '../api/text/word.js';
-import { clientError } from './errors.js';
+import { LEASE_ID } from '../api/data/leases.ts';
+import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../api/limits/cluster-limits.ts';
+import { parseDuration } from '../api/text/duration.ts';
+import { isWord } from '../api/text/word.ts';
+import { clientError } from './errors.ts';
 
 /** A string is encoded as UTF-8. */
 export type KeyInput = string | Uint8Array;

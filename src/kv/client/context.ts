@@ -1,7 +1,7 @@
 /** Checks the client's options and wires the parts that all its methods share. */
 
-import { withoutLogin } from '../api/text/url.js';
-import { abortable, onAbort } from './abort.js';
+import { withoutLogin } from '../api/text/url.ts';
+import { abortable, onAbort } from './abort.ts';
 import {
   BOOLEAN,
   BYTES,
@@ -12,20 +12,20 @@ import {
   NUMBER,
   type OptionTypes,
   STRING,
-} from './arguments.js';
-import { ClusterIdentity } from './calls/cluster-identity.js';
-import { Coalescer } from './calls/coalescer.js';
-import { Credentials } from './calls/credentials.js';
-import { Dispatcher } from './calls/dispatcher.js';
-import { KeyTurns } from './calls/key-turns.js';
-import { LeaderDirectory } from './calls/leader-directory.js';
-import { NodeProbes } from './calls/node-probes.js';
-import { checkTimeout, RetryingCaller } from './calls/retrying-caller.js';
-import { Session } from './calls/session.js';
-import { type ClientClock, type ClientRandom, idGenerator, systemClock, systemRandom } from './system-ports.js';
-import { createAxiosSend } from './transport/axios-send.js';
-import { type HttpSend, NotSent } from './transport/http-send.js';
-import type { QuorateClientOptions } from './types.js';
+} from './arguments.ts';
+import { ClusterIdentity } from './calls/cluster-identity.ts';
+import { Coalescer } from './calls/coalescer.ts';
+import { Credentials } from './calls/credentials.ts';
+import { Dispatcher } from './calls/dispatcher.ts';
+import { KeyTurns } from './calls/key-turns.ts';
+import { LeaderDirectory } from './calls/leader-directory.ts';
+import { NodeProbes } from './calls/node-probes.ts';
+import { checkTimeout, RetryingCaller } from './calls/retrying-caller.ts';
+import { Session } from './calls/session.ts';
+import { type ClientClock, type ClientRandom, idGenerator, systemClock, systemRandom } from './system-ports.ts';
+import { createAxiosSend } from './transport/axios-send.ts';
+import { type HttpSend, NotSent } from './transport/http-send.ts';
+import type { QuorateClientOptions } from './types.ts';
 
 export interface ClientContext {
   readonly caller: RetryingCaller;

@@ -1,7 +1,7 @@
 /** The client's error classes, and parsing of error responses. */
-import { ERRORS, type ErrorCode } from '../api/errors.js';
-import { withoutPasswords } from '../api/text/url.js';
-import type { HttpResponse } from './transport/http-send.js';
+import { ERRORS, type ErrorCode } from '../api/errors.ts';
+import { withoutPasswords } from '../api/text/url.ts';
+import type { HttpResponse } from './transport/http-send.ts';
 
 export interface Problem {
   readonly code: ErrorCode;

@@ -2,7 +2,7 @@
 /// <reference lib="es2022" preserve="true" />
 /// <reference lib="esnext.disposable" preserve="true" />
 
-export type { Access, Grant, Limits } from '../api/auth/access.js';
+export type { Access, Grant, Limits } from '../api/auth/access.ts';
 export type {
   AccessChanges,
   AccessSnapshot,
@@ -44,11 +44,11 @@ export type {
   VerifyShardView,
   VerifySummary,
   VerifyView,
-} from '../api/index.js';
-export type { TokenOptions } from './admin/access-client.js';
-export type { AdminClient, PlanHistory } from './admin/admin-client.js';
-export type { AdminOperation, AdminRequest, AdminResponse } from './admin/admin-request.js';
-export type * from './admin/types.js';
+} from '../api/index.ts';
+export type { TokenOptions } from './admin/access-client.ts';
+export type { AdminClient, PlanHistory } from './admin/admin-client.ts';
+export type { AdminOperation, AdminRequest, AdminResponse } from './admin/admin-request.ts';
+export type * from './admin/types.ts';
 export {
   type Duration,
   type KeyInput,
@@ -56,17 +56,17 @@ export {
   type LeaseInput,
   type TtlOptions,
   type ValueInput,
-} from './arguments.js';
-export type { Election } from './coordination/election.js';
-export type { Lease, LeaseOptions } from './coordination/lease.js';
-export type { LeaseGrant, LeaseInfo, LockInfo } from './coordination/lease-calls.js';
-export type { Lock } from './coordination/lock.js';
-export type { LockOptions } from './coordination/lock-request.js';
-export type { Snapshot, SnapshotsOptions } from './coordination/snapshots.js';
-export type { StreamOptions } from './coordination/staleness.js';
-export type { Transaction, TxnJson, TxnResult, TxnResultJson } from './coordination/transaction.js';
-export type { WatchOptions } from './coordination/watch.js';
-export type { WatchEvent } from './coordination/watch-events.js';
+} from './arguments.ts';
+export type { Election } from './coordination/election.ts';
+export type { Lease, LeaseOptions } from './coordination/lease.ts';
+export type { LeaseGrant, LeaseInfo, LockInfo } from './coordination/lease-calls.ts';
+export type { Lock } from './coordination/lock.ts';
+export type { LockOptions } from './coordination/lock-request.ts';
+export type { Snapshot, SnapshotsOptions } from './coordination/snapshots.ts';
+export type { StreamOptions } from './coordination/staleness.ts';
+export type { Transaction, TxnJson, TxnResult, TxnResultJson } from './coordination/transaction.ts';
+export type { WatchOptions } from './coordination/watch.ts';
+export type { WatchEvent } from './coordination/watch-events.ts';
 export {
   LeaseLost,
   LockLost,
@@ -75,16 +75,16 @@ export {
   OutcomeUnknown,
   type Problem,
   QuorateError,
-} from './errors.js';
-export { encodeBytes, encodeKeyPath } from './key-path.js';
-export type { BatchOperation, BatchResults } from './keys/batch.js';
-export type { Updater } from './keys/update.js';
-export { KeyvQuorate } from './keyv.js';
-export type { Log } from './logs/log.js';
-export type { LogEntry, LogReadOptions, PositionInput } from './logs/log-reader.js';
-export { QuorateClient } from './quorate-client.js';
-export type { ClientClock, ClientRandom, ClientTimer } from './system-ports.js';
-export type * from './transact/scope.js';
-export { type AxiosSend, createAxiosSend } from './transport/axios-send.js';
-export { type HttpRequest, type HttpResponse, type HttpSend, NotSent } from './transport/http-send.js';
-export type * from './types.js';
+} from './errors.ts';
+export { encodeBytes, encodeKeyPath } from './key-path.ts';
+export type { BatchOperation, BatchResults } from './keys/batch.ts';
+export type { Updater } from './keys/update.ts';
+export { KeyvQuorate } from './keyv.ts';
+export type { Log } from './logs/log.ts';
+export type { LogEntry, LogReadOptions, PositionInput } from './logs/log-reader.ts';
+export { QuorateClient } from './quorate-client.ts';
+export type { ClientClock, ClientRandom, ClientTimer } from './system-ports.ts';
+export type * from './transact/scope.ts';
+export { type AxiosSend, createAxiosSend } from './transport/axios-send.ts';
+export { type HttpRequest, type HttpResponse, type HttpSend, NotSent } from './transport/http-send.ts';
+export type * from './types.ts';

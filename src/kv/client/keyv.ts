@@ -1,6 +1,6 @@
 /** A storage adapter for Keyv 5 (https://keyv.org). It does not import Keyv, so the client does not depend on it. */
-import { QuorateClient } from './quorate-client.js';
-import type { QuorateClientOptions } from './types.js';
+import { QuorateClient } from './quorate-client.ts';
+import type { QuorateClientOptions } from './types.ts';
 
 /**
  * Stores Keyv's entries under `keyv/NAMESPACE/`, so that `clear()` affects no other key. Keyv's methods for many keys

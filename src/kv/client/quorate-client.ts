@@ -11,24 +11,24 @@ import {
   type LeaseInput,
   TTL_OPTIONS,
   type ValueInput,
-} from './arguments.js';
-import { type ClientContext, createContext } from './context.js';
-import { Election } from './coordination/election.js';
-import { checkedTtlMs, keepLease, type Lease, type LeaseOptions } from './coordination/lease.js';
-import { LeaseCalls, type LeaseGrant, type LeaseInfo, type LockInfo } from './coordination/lease-calls.js';
-import type { Lock } from './coordination/lock.js';
-import { LockLeases } from './coordination/lock-leases.js';
-import { type LockOptions, LockRequest, TRY_LOCK_OPTIONS } from './coordination/lock-request.js';
-import { SNAPSHOTS_OPTIONS, type Snapshot, Snapshots, type SnapshotsOptions } from './coordination/snapshots.js';
-import { sendTxn, Transaction, type TxnJson, type TxnResultJson } from './coordination/transaction.js';
-import { WATCH_OPTIONS, Watch, type WatchOptions } from './coordination/watch.js';
-import type { WatchEvent } from './coordination/watch-events.js';
-import { asJson, decodeItem, decodeJson, encodeJson } from './keys/json.js';
-import { KeyClient } from './keys/key-client.js';
-import { UPDATE_OPTIONS, type Updater, update } from './keys/update.js';
-import { Log } from './logs/log.js';
-import type { TransactScope } from './transact/scope.js';
-import { transact } from './transact/transact.js';
+} from './arguments.ts';
+import { type ClientContext, createContext } from './context.ts';
+import { Election } from './coordination/election.ts';
+import { checkedTtlMs, keepLease, type Lease, type LeaseOptions } from './coordination/lease.ts';
+import { LeaseCalls, type LeaseGrant, type LeaseInfo, type LockInfo } from './coordination/lease-calls.ts';
+import type { Lock } from './coordination/lock.ts';
+import { LockLeases } from './coordination/lock-leases.ts';
+import { type LockOptions, LockRequest, TRY_LOCK_OPTIONS } from './coordination/lock-request.ts';
+import { SNAPSHOTS_OPTIONS, type Snapshot, Snapshots, type SnapshotsOptions } from './coordination/snapshots.ts';
+import { sendTxn, Transaction, type TxnJson, type TxnResultJson } from './coordination/transaction.ts';
+import { WATCH_OPTIONS, Watch, type WatchOptions } from './coordination/watch.ts';
+import type { WatchEvent } from './coordination/watch-events.ts';
+import { asJson, decodeItem, decodeJson, encodeJson } from './keys/json.ts';
+import { KeyClient } from './keys/key-client.ts';
+import { UPDATE_OPTIONS, type Updater, update } from './keys/update.ts';
+import { Log } from './logs/log.ts';
+import type { TransactScope } from './transact/scope.ts';
+import { transact } from './transact/transact.ts';
 import type {
   CallOptions,
   GetResult,
@@ -37,7 +37,7 @@ import type {
   QuorateClientOptions,
   UpdateOptions,
   UpdateResult,
-} from './types.js';
+} from './types.ts';
 
 /**
  * A client for a Quorate cluster. Routes requests to shard leaders and retries them when that is safe.

@@ -1,10 +1,10 @@
 /** Decodes successful responses. A malformed one throws `QuorateError` with code `internal`. */
 
-import type { OpName, OpResult } from '../api/index.js';
-import type { CallResponse } from './calls/call.js';
-import { QuorateError, revisionOf } from './errors.js';
-import type { HttpResponse } from './transport/http-send.js';
-import type { GetResult, ListedKey, ListedPage, OperationResults } from './types.js';
+import type { OpName, OpResult } from '../api/index.ts';
+import type { CallResponse } from './calls/call.ts';
+import { QuorateError, revisionOf } from './errors.ts';
+import type { HttpResponse } from './transport/http-send.ts';
+import type { GetResult, ListedKey, ListedPage, OperationResults } from './types.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
 

@@ -1,8 +1,8 @@
 /** Options and results of `QuorateClient`. */
-import type { Consistency } from '../api/index.js';
-import type { Duration, KeyInput, LeaseInput, TtlOptions } from './arguments.js';
-import type { ClientClock, ClientRandom } from './system-ports.js';
-import type { HttpSend } from './transport/http-send.js';
+import type { Consistency } from '../api/index.ts';
+import type { Duration, KeyInput, LeaseInput, TtlOptions } from './arguments.ts';
+import type { ClientClock, ClientRandom } from './system-ports.ts';
+import type { HttpSend } from './transport/http-send.ts';
 
 export interface QuorateClientOptions {
   /** Base URLs of one or more nodes, such as `http://127.0.0.1:7001`. Other nodes are discovered. */

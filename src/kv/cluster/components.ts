@@ -1,22 +1,22 @@
 /** Declares the components that a node creates once and passes to its services. */
 
-import type { Clock, EventSink, GroupId, NodeId, Random, ReplicaHost, Transport } from '../../raft/index.js';
-import type { ClusterCapacity } from '../config/resources/cluster-capacity.js';
-import type { HeldWrites } from './executor/held-writes.js';
-import type { LockQueues } from './executor/lock-queue.js';
-import type { ControllerClient } from './map/controller-client.js';
-import type { LeaderCache } from './map/leader-cache.js';
-import type { NodeLevels } from './map/node-levels.js';
-import type { ShardMapCache } from './map/shard-map-cache.js';
-import type { ShardOutages } from './outages/shard-outages.js';
-import type { AddressBook } from './peers/address-book.js';
-import type { NodeHealth } from './peers/node-health.js';
-import type { NodeLiveness } from './peers/node-liveness.js';
-import type { ShardClient } from './replica/shard-client.js';
-import type { Rpc } from './rpc/rpc.js';
-import type { Throttle } from './throttle/throttle.js';
-import type { ClusterClock } from './time/cluster-clock.js';
-import type { ProposalClock } from './time/proposal-clock.js';
+import type { Clock, EventSink, GroupId, NodeId, Random, ReplicaHost, Transport } from '../../raft/index.ts';
+import type { ClusterCapacity } from '../config/resources/cluster-capacity.ts';
+import type { HeldWrites } from './executor/held-writes.ts';
+import type { LockQueues } from './executor/lock-queue.ts';
+import type { ControllerClient } from './map/controller-client.ts';
+import type { LeaderCache } from './map/leader-cache.ts';
+import type { NodeLevels } from './map/node-levels.ts';
+import type { ShardMapCache } from './map/shard-map-cache.ts';
+import type { ShardOutages } from './outages/shard-outages.ts';
+import type { AddressBook } from './peers/address-book.ts';
+import type { NodeHealth } from './peers/node-health.ts';
+import type { NodeLiveness } from './peers/node-liveness.ts';
+import type { ShardClient } from './replica/shard-client.ts';
+import type { Rpc } from './rpc/rpc.ts';
+import type { Throttle } from './throttle/throttle.ts';
+import type { ClusterClock } from './time/cluster-clock.ts';
+import type { ProposalClock } from './time/proposal-clock.ts';
 
 export interface NodeComponents {
   readonly self: NodeId;

@@ -1,5 +1,5 @@
 /** Lists the settings that should be equal on all nodes, because the result of a request would depend on its node. */
-import type { NodeConfig } from './config.js';
+import type { NodeConfig } from './config.ts';
 
 /** Returns the values as text for `quorate status`, by their names in the configuration file. */
 export function commonSettingsOf({ limits, raft, watch, defaults, auth, cors }: NodeConfig): Record<string, string> {

@@ -1,7 +1,7 @@
 /** Reads a YAML configuration file. Errors are one line, with the file name and line number. */
 import { readFileSync } from 'node:fs';
 import { parseDocument } from 'yaml';
-import { decodeUtf8 } from '../api/text/utf8.js';
+import { decodeUtf8 } from '../api/text/utf8.ts';
 
 export type ConfigFile =
   | { readonly ok: true; readonly data: Readonly<Record<string, unknown>> }

@@ -7,7 +7,7 @@
  */
 
 import * as z from 'zod';
-import { isLoopback, isWildcard, parseAddress } from '../../raft/transport/address.js';
+import { isLoopback, isWildcard, parseAddress } from '../../raft/transport/address.ts';
 import {
   MAX_CLUSTER_REPLICAS,
   MAX_CLUSTER_SHARDS,
@@ -16,8 +16,8 @@ import {
   NODE_ID,
   READ_BYTES_DEFAULT,
   VALUE_BYTES_DEFAULT,
-} from '../api/limits/cluster-limits.js';
-import { bytesOfSize } from '../api/text/byte-size.js';
+} from '../api/limits/cluster-limits.ts';
+import { bytesOfSize } from '../api/text/byte-size.ts';
 
 const LOG_LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent'] as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];

@@ -2,8 +2,8 @@
  * Loads node configuration. Precedence per setting: flag, environment, file, default. Records the source of each value
  * for `quorate config print`. See docs/operators/configuration.md.
  */
-import { DEFAULT_LATENCY_MS } from '../api/limits/cluster-limits.js';
-import { readConfigFile } from './config-file.js';
+import { DEFAULT_LATENCY_MS } from '../api/limits/cluster-limits.ts';
+import { readConfigFile } from './config-file.ts';
 import {
   bootstrapOf,
   type CheckedConfig,
@@ -12,11 +12,11 @@ import {
   describeIssue,
   type LogLevel,
   replicasOf,
-} from './config-schema.js';
-import { environmentName, flagName, parseSettingText, SETTINGS, unknownVariable } from './config-settings.js';
-import { expandHome } from './home-path.js';
+} from './config-schema.ts';
+import { environmentName, flagName, parseSettingText, SETTINGS, unknownVariable } from './config-settings.ts';
+import { expandHome } from './home-path.ts';
 
-export type { LogLevel } from './config-schema.js';
+export type { LogLevel } from './config-schema.ts';
 
 export interface AddressPair {
   /** `host:port`, for clients. */

@@ -1,9 +1,9 @@
 /** Reads and writes files that hold keys or tokens. */
 import { lstatSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { renamePathBlocking } from '../../file-system.js';
-import { withoutTokens } from '../api/auth/token.js';
-import { decodeUtf8 } from '../api/text/utf8.js';
-import { isWord } from '../api/text/word.js';
+import { renamePathBlocking } from '../../file-system.ts';
+import { withoutTokens } from '../api/auth/token.ts';
+import { decodeUtf8 } from '../api/text/utf8.ts';
+import { isWord } from '../api/text/word.ts';
 
 /** Replaces a file atomically. It has `mode` from the start, whatever the mode of the file that it replaces. */
 export function writeSecretFile(file: string, content: string | Uint8Array, mode = 0o600): void {

@@ -1,7 +1,7 @@
 /** Entry point of the web console. See docs/operators/console.md. */
 import { render } from 'preact';
-import { initTheme } from './lib/theme.js';
-import { App } from './shell/app.js';
+import { initTheme } from './lib/theme.ts';
+import { App } from './shell/app.tsx';
 
 initTheme();
 render(<App />, document.body);

@@ -4,8 +4,8 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
-import type { Identity } from './identity.js';
+import type { ShardMapCache } from '../cluster/map/shard-map-cache.ts';
+import type { Identity } from './identity.ts';
 
 const FILE = 'peer-address';
 

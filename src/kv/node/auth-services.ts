@@ -1,11 +1,11 @@
 /** Wires authentication and the audit log. */
-import { AccessCache } from '../auth/access-cache.js';
-import { accessChangedMethod, readAccess } from '../auth/access-sync.js';
-import { AuditLog } from '../auth/audit-log.js';
-import { Authenticator } from '../auth/authenticator.js';
-import { OpenAccess } from '../auth/open-access.js';
-import type { NodeContext } from './node-context.js';
-import type { NodeHooks, NodeSetup } from './node-options.js';
+import { AccessCache } from '../auth/access-cache.ts';
+import { accessChangedMethod, readAccess } from '../auth/access-sync.ts';
+import { AuditLog } from '../auth/audit-log.ts';
+import { Authenticator } from '../auth/authenticator.ts';
+import { OpenAccess } from '../auth/open-access.ts';
+import type { NodeContext } from './node-context.ts';
+import type { NodeHooks, NodeSetup } from './node-options.ts';
 
 const READ_TIMEOUT_MS = 2_000;
 

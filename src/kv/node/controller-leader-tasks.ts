@@ -3,7 +3,7 @@
  * balance drivers. All of it stops when leadership is lost; the next leader resumes from the controller's log.
  */
 
-import { type DurationHistogram, every, type NodeId, type Replica, readBarrier, type Timer } from '../../raft/index.js';
+import { type DurationHistogram, every, type NodeId, type Replica, readBarrier, type Timer } from '../../raft/index.ts';
 import {
   type AutomationStatus,
   BalanceDriver,
@@ -24,18 +24,18 @@ import {
   type ShardPort,
   sameNode,
   startUpgradeDriver,
-} from '../../shardctrl/index.js';
-import type { Tracer } from '../api/telemetry/tracing.js';
-import type { DiskSpaceGuard } from '../cluster/capacity/disk-space-guard.js';
-import type { Components } from '../cluster/components.js';
-import { controllerMachineOf, proposeToController } from '../cluster/map/controller-service.js';
-import type { InitialMembers } from '../cluster/peers/initial-members.js';
-import type { LossReports } from '../cluster/peers/loss-reports.js';
-import type { Throttle } from '../cluster/throttle/throttle.js';
-import type { ProposalClock } from '../cluster/time/proposal-clock.js';
-import type { DiskUse } from '../maintenance/compaction/disk-use.js';
-import { describeBalance } from '../reshard/load/balance-view.js';
-import type { BootstrapSpec } from './node-options.js';
+} from '../../shardctrl/index.ts';
+import type { Tracer } from '../api/telemetry/tracing.ts';
+import type { DiskSpaceGuard } from '../cluster/capacity/disk-space-guard.ts';
+import type { Components } from '../cluster/components.ts';
+import { controllerMachineOf, proposeToController } from '../cluster/map/controller-service.ts';
+import type { InitialMembers } from '../cluster/peers/initial-members.ts';
+import type { LossReports } from '../cluster/peers/loss-reports.ts';
+import type { Throttle } from '../cluster/throttle/throttle.ts';
+import type { ProposalClock } from '../cluster/time/proposal-clock.ts';
+import type { DiskUse } from '../maintenance/compaction/disk-use.ts';
+import { describeBalance } from '../reshard/load/balance-view.ts';
+import type { BootstrapSpec } from './node-options.ts';
 
 const TICK_MS = 100;
 const READ_BARRIER_TIMEOUT_MS = 2_000;

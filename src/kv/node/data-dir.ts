@@ -5,11 +5,11 @@
  */
 import { chmodSync, existsSync, lstatSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { diskSpace, type EventSink, LogCorruptError, type LogStorage, openLogStorage } from '../../raft/index.js';
-import type { NodeConfig } from '../config/config.js';
-import { hasLog, type Identity, newIncarnation, openIdentity, saveIdentity } from './identity.js';
-import { loadFences } from './marker-files.js';
-import { QUARANTINE, quarantineFiles, unfinishedMark } from './quarantine.js';
+import { diskSpace, type EventSink, LogCorruptError, type LogStorage, openLogStorage } from '../../raft/index.ts';
+import type { NodeConfig } from '../config/config.ts';
+import { hasLog, type Identity, newIncarnation, openIdentity, saveIdentity } from './identity.ts';
+import { loadFences } from './marker-files.ts';
+import { QUARANTINE, quarantineFiles, unfinishedMark } from './quarantine.ts';
 
 /** Enough for elections, the writes in flight when a disk fills up, and some ten thousand deletions. */
 const LOG_HEADROOM_BYTES = 2 * 1024 * 1024;

@@ -6,7 +6,7 @@
 import { constants, existsSync, statSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
-import { statVolume } from '../../file-system.js';
+import { statVolume } from '../../file-system.ts';
 import {
   type Clock,
   type DiskSpace,
@@ -17,8 +17,8 @@ import {
   type ReplicaHost,
   spaceOf,
   spareBytes,
-} from '../../raft/index.js';
-import type { DiskReserve } from './disk-reserve.js';
+} from '../../raft/index.ts';
+import type { DiskReserve } from './disk-reserve.ts';
 
 const SPACE_INTERVAL_MS = 100;
 /** With this much spare space and an idle log, the free space is read only every `QUIET_INTERVAL_MS`. */

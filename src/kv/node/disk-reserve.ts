@@ -7,7 +7,7 @@ import { readdirSync, rmSync } from 'node:fs';
 import { mkdir, open, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { type DiskSpace, isDiskFull, spareBytes } from '../../raft/index.js';
+import { type DiskSpace, isDiskFull, spareBytes } from '../../raft/index.ts';
 
 const MIB = 1024 * 1024;
 const MIN_BYTES = 4 * MIB;

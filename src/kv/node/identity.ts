@@ -28,10 +28,10 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import * as z from 'zod';
-import { renamePathBlocking, syncDirectoryBlocking } from '../../file-system.js';
-import { isDiskFull, type PeerAddress } from '../../raft/index.js';
-import { FIRST_LEVEL, NEWEST_LEVEL } from '../../shardctrl/index.js';
-import { outdatedDirectoryMessage } from '../config/outdated-directory.js';
+import { renamePathBlocking, syncDirectoryBlocking } from '../../file-system.ts';
+import { isDiskFull, type PeerAddress } from '../../raft/index.ts';
+import { FIRST_LEVEL, NEWEST_LEVEL } from '../../shardctrl/index.ts';
+import { outdatedDirectoryMessage } from '../config/outdated-directory.ts';
 
 const FORMAT = 3;
 

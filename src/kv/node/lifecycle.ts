@@ -1,8 +1,8 @@
 /** Releases a node's resources exactly once: on request, after a fatal error, or when startup fails. */
-import { isDiskFull } from '../../raft/index.js';
-import { DrainedWhileDownError } from '../cluster/peers/decommission.js';
-import { isOutOfDescriptors } from '../config/resources/process-limits.js';
-import type { NodeLogger } from '../telemetry/logger.js';
+import { isDiskFull } from '../../raft/index.ts';
+import { DrainedWhileDownError } from '../cluster/peers/decommission.ts';
+import { isOutOfDescriptors } from '../config/resources/process-limits.ts';
+import type { NodeLogger } from '../telemetry/logger.ts';
 
 /** `graceful` is false after a fatal error. */
 type StopHook = (graceful: boolean) => unknown;

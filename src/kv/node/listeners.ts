@@ -3,26 +3,26 @@
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import type { AddressInfo, Server } from 'node:net';
-import { DEFAULT_LIMITS, openTcpTransport, type TcpTransportOptions } from '../../raft/index.js';
-import { isLoopback, parseAddress } from '../../raft/transport/address.js';
-import type { Tracer } from '../api/telemetry/tracing.js';
-import type { NodeConfig } from '../config/config.js';
-import type { Budget } from '../config/resources/budget.js';
-import { readVersion } from '../config/resources/version.js';
-import { ClientGate } from '../server/admission/client-gate.js';
-import { MAX_CLOSING_MS } from '../server/admission/connection-drain.js';
-import type { ApiCertificate } from '../server/admission/tls-handshakes.js';
-import { API_OPERATIONS } from '../server/http/data/routes.js';
-import { createHttpApi, type HttpApi } from '../server/http/http-api.js';
-import { LogRateLimiter } from '../telemetry/log-rate-limiter.js';
-import type { NodeLogger } from '../telemetry/logger.js';
-import { admissionMetrics } from '../telemetry/metrics/admission.js';
-import { redisMetrics } from '../telemetry/metrics/redis.js';
-import type { Telemetry } from '../telemetry/telemetry.js';
-import { logTransportEvent } from '../telemetry/transport-log.js';
-import type { ClusterNode } from './cluster-node.js';
-import type { Lifecycle } from './lifecycle.js';
-import { systemClock, systemRandom } from './system-ports.js';
+import { DEFAULT_LIMITS, openTcpTransport, type TcpTransportOptions } from '../../raft/index.ts';
+import { isLoopback, parseAddress } from '../../raft/transport/address.ts';
+import type { Tracer } from '../api/telemetry/tracing.ts';
+import type { NodeConfig } from '../config/config.ts';
+import type { Budget } from '../config/resources/budget.ts';
+import { readVersion } from '../config/resources/version.ts';
+import { ClientGate } from '../server/admission/client-gate.ts';
+import { MAX_CLOSING_MS } from '../server/admission/connection-drain.ts';
+import type { ApiCertificate } from '../server/admission/tls-handshakes.ts';
+import { API_OPERATIONS } from '../server/http/data/routes.ts';
+import { createHttpApi, type HttpApi } from '../server/http/http-api.ts';
+import { LogRateLimiter } from '../telemetry/log-rate-limiter.ts';
+import type { NodeLogger } from '../telemetry/logger.ts';
+import { admissionMetrics } from '../telemetry/metrics/admission.ts';
+import { redisMetrics } from '../telemetry/metrics/redis.ts';
+import type { Telemetry } from '../telemetry/telemetry.ts';
+import { logTransportEvent } from '../telemetry/transport-log.ts';
+import type { ClusterNode } from './cluster-node.ts';
+import type { Lifecycle } from './lifecycle.ts';
+import { systemClock, systemRandom } from './system-ports.ts';
 
 /** Beyond this queue, the kernel drops connection attempts, and clients repeat them only after 1, 3, 7 and 15 s. */
 const LISTEN_BACKLOG = 4_096;
@@ -90,7 +90,7 @@ export async function listenClients(options: ClientListenerOptions): Promise<Cli
 
   let redis: string | null = null;
   if (config.listen.redis !== undefined) {
-    const { createRedisApi, REDIS_OPERATIONS } = await import('../redis/redis-api.js');
+    const { createRedisApi, REDIS_OPERATIONS } = await import('../redis/redis-api.ts');
     for (const operation of REDIS_OPERATIONS) metrics.declare(operation);
     const redisApi = createRedisApi({ ...shared, clock: systemClock, valueBytes, version: readVersion() });
     redis = `redis${secure}://${await listen(redisApi.server, await resolve(config.listen.redis), log)}`;

@@ -4,8 +4,8 @@
  */
 import { readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { syncDirectoryBlocking } from '../../file-system.js';
-import type { FenceKind } from '../cluster/peers/fences.js';
+import { syncDirectoryBlocking } from '../../file-system.ts';
+import type { FenceKind } from '../cluster/peers/fences.ts';
 
 /** Several times as many as a shard map lists, so that an outdated map cannot displace newer fences. */
 const FENCES_KEPT = 256;

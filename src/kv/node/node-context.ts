@@ -1,6 +1,6 @@
 /** Opens a node's replicas and creates the components that most of its services share. */
 
-import { type GroupId, type LogStorage, type NodeId, type PeerAddress, ReplicaHost } from '../../raft/index.js';
+import { type GroupId, type LogStorage, type NodeId, type PeerAddress, ReplicaHost } from '../../raft/index.ts';
 import {
   CONTROLLER_GROUP,
   ControllerStateMachine,
@@ -8,33 +8,33 @@ import {
   groupOf,
   NEWEST_LEVEL,
   SlotState,
-} from '../../shardctrl/index.js';
-import { DiskSpaceGuard } from '../cluster/capacity/disk-space-guard.js';
-import type { NodeComponents } from '../cluster/components.js';
-import { HeldWrites } from '../cluster/executor/held-writes.js';
-import { LockQueues } from '../cluster/executor/lock-queue.js';
-import { ControllerClient } from '../cluster/map/controller-client.js';
-import { controllerMachineOf } from '../cluster/map/controller-service.js';
-import { LeaderCache } from '../cluster/map/leader-cache.js';
-import { NodeLevels, raiseMinLevelMethod } from '../cluster/map/node-levels.js';
-import { ShardMapCache } from '../cluster/map/shard-map-cache.js';
-import { ShardOutages } from '../cluster/outages/shard-outages.js';
-import { AddressBook } from '../cluster/peers/address-book.js';
-import { findControllerNodes } from '../cluster/peers/controller-nodes.js';
-import { Markers } from '../cluster/peers/markers.js';
-import { NodeHealth } from '../cluster/peers/node-health.js';
-import { NodeLiveness } from '../cluster/peers/node-liveness.js';
-import { ShardClient } from '../cluster/replica/shard-client.js';
-import { filterBytesOf, kvMachineOf, shardReplicas } from '../cluster/replica/state-access.js';
-import { Rpc } from '../cluster/rpc/rpc.js';
-import { RateController } from '../cluster/throttle/rate-controller.js';
-import { Throttle } from '../cluster/throttle/throttle.js';
-import { WorkPriorities } from '../cluster/throttle/work-priorities.js';
-import { ClusterClock } from '../cluster/time/cluster-clock.js';
-import { ProposalClock } from '../cluster/time/proposal-clock.js';
-import { ClusterCapacity } from '../config/resources/cluster-capacity.js';
-import { decodeCommand, IdempotencyChecks, KvStateMachine } from '../storage/store/index.js';
-import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
+} from '../../shardctrl/index.ts';
+import { DiskSpaceGuard } from '../cluster/capacity/disk-space-guard.ts';
+import type { NodeComponents } from '../cluster/components.ts';
+import { HeldWrites } from '../cluster/executor/held-writes.ts';
+import { LockQueues } from '../cluster/executor/lock-queue.ts';
+import { ControllerClient } from '../cluster/map/controller-client.ts';
+import { controllerMachineOf } from '../cluster/map/controller-service.ts';
+import { LeaderCache } from '../cluster/map/leader-cache.ts';
+import { NodeLevels, raiseMinLevelMethod } from '../cluster/map/node-levels.ts';
+import { ShardMapCache } from '../cluster/map/shard-map-cache.ts';
+import { ShardOutages } from '../cluster/outages/shard-outages.ts';
+import { AddressBook } from '../cluster/peers/address-book.ts';
+import { findControllerNodes } from '../cluster/peers/controller-nodes.ts';
+import { Markers } from '../cluster/peers/markers.ts';
+import { NodeHealth } from '../cluster/peers/node-health.ts';
+import { NodeLiveness } from '../cluster/peers/node-liveness.ts';
+import { ShardClient } from '../cluster/replica/shard-client.ts';
+import { filterBytesOf, kvMachineOf, shardReplicas } from '../cluster/replica/state-access.ts';
+import { Rpc } from '../cluster/rpc/rpc.ts';
+import { RateController } from '../cluster/throttle/rate-controller.ts';
+import { Throttle } from '../cluster/throttle/throttle.ts';
+import { WorkPriorities } from '../cluster/throttle/work-priorities.ts';
+import { ClusterClock } from '../cluster/time/cluster-clock.ts';
+import { ProposalClock } from '../cluster/time/proposal-clock.ts';
+import { ClusterCapacity } from '../config/resources/cluster-capacity.ts';
+import { decodeCommand, IdempotencyChecks, KvStateMachine } from '../storage/store/index.ts';
+import type { NodeHooks, NodePorts, NodeSetup } from './node-options.ts';
 
 const PLAN_WORK_TIMEOUT_MS = 2_000;
 

@@ -12,21 +12,21 @@ import type {
   Random,
   StateEngines,
   Transport,
-} from '../../raft/index.js';
-import type { NodeEntry } from '../../shardctrl/index.js';
-import type { EventView } from '../api/index.js';
-import type { Tracer } from '../api/telemetry/tracing.js';
-import type { AuditSink } from '../auth/audit-log.js';
-import type { AuthSettings } from '../auth/authenticator.js';
-import type { SettingValues } from '../cluster/peers/common-settings.js';
-import type { FenceKind } from '../cluster/peers/fences.js';
-import type { LevelDbReport } from '../cluster/peers/node-liveness.js';
-import type { MembershipStore } from '../cluster/peers/peer-manager.js';
-import type { ThrottleSettings } from '../cluster/throttle/rate-controller.js';
-import type { Budget } from '../config/resources/budget.js';
-import type { RetentionSettings } from '../data/watch/retention.js';
-import type { JournalSize } from '../storage/store/index.js';
-import type { ResourceUse } from '../telemetry/monitor/resource-meter.js';
+} from '../../raft/index.ts';
+import type { NodeEntry } from '../../shardctrl/index.ts';
+import type { EventView } from '../api/index.ts';
+import type { Tracer } from '../api/telemetry/tracing.ts';
+import type { AuditSink } from '../auth/audit-log.ts';
+import type { AuthSettings } from '../auth/authenticator.ts';
+import type { SettingValues } from '../cluster/peers/common-settings.ts';
+import type { FenceKind } from '../cluster/peers/fences.ts';
+import type { LevelDbReport } from '../cluster/peers/node-liveness.ts';
+import type { MembershipStore } from '../cluster/peers/peer-manager.ts';
+import type { ThrottleSettings } from '../cluster/throttle/rate-controller.ts';
+import type { Budget } from '../config/resources/budget.ts';
+import type { RetentionSettings } from '../data/watch/retention.ts';
+import type { JournalSize } from '../storage/store/index.ts';
+import type { ResourceUse } from '../telemetry/monitor/resource-meter.ts';
 
 /** Time, randomness and I/O. The caller owns these resources and closes them after the node. */
 export interface NodePorts {

@@ -1,16 +1,16 @@
 /** Wires the services that keep this node in its cluster: following the shard map, and finding and admitting peers. */
 
-import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
-import type { Authenticator } from '../auth/authenticator.js';
-import type { OpenAccess } from '../auth/open-access.js';
-import { MapWatcher } from '../cluster/map/map-watcher.js';
-import { CommonSettings } from '../cluster/peers/common-settings.js';
-import { PeerManager } from '../cluster/peers/peer-manager.js';
-import type { ServiceState } from '../cluster/peers/service-state.js';
-import type { KeyServices } from './key-services.js';
-import { bootstrapVoters, type NodeContext } from './node-context.js';
-import type { NodeHooks, NodeSetup } from './node-options.js';
-import type { WatchServices } from './watch-services.js';
+import { CONTROLLER_GROUP } from '../../shardctrl/index.ts';
+import type { Authenticator } from '../auth/authenticator.ts';
+import type { OpenAccess } from '../auth/open-access.ts';
+import { MapWatcher } from '../cluster/map/map-watcher.ts';
+import { CommonSettings } from '../cluster/peers/common-settings.ts';
+import { PeerManager } from '../cluster/peers/peer-manager.ts';
+import type { ServiceState } from '../cluster/peers/service-state.ts';
+import type { KeyServices } from './key-services.ts';
+import { bootstrapVoters, type NodeContext } from './node-context.ts';
+import type { NodeHooks, NodeSetup } from './node-options.ts';
+import type { WatchServices } from './watch-services.ts';
 
 interface Dependencies {
   readonly service: ServiceState;

@@ -7,11 +7,11 @@
 import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { readdir, rm, rmdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { renamePathBlocking, syncDirectoryBlocking } from '../../file-system.js';
-import { diskSpace, type EventSink, spareBytes } from '../../raft/index.js';
-import { incarnationOf } from '../../shardctrl/index.js';
-import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
-import { type Identity, saveIdentity } from './identity.js';
+import { renamePathBlocking, syncDirectoryBlocking } from '../../file-system.ts';
+import { diskSpace, type EventSink, spareBytes } from '../../raft/index.ts';
+import { incarnationOf } from '../../shardctrl/index.ts';
+import type { ShardMapCache } from '../cluster/map/shard-map-cache.ts';
+import { type Identity, saveIdentity } from './identity.ts';
 
 export const QUARANTINE = 'quarantine';
 /** The dot keeps it from being taken for an engine. */

@@ -1,14 +1,14 @@
 /** Wires the services that look after this node's own replicas: their creation and removal, their files, and a safe stop. */
 
-import { ReplicaReconciler } from '../cluster/membership/replica-reconciler.js';
-import { StopGuard } from '../cluster/membership/stop-guard.js';
-import { Compactor } from '../maintenance/compaction/compactor.js';
-import type { DiskUse } from '../maintenance/compaction/disk-use.js';
-import { Cleaner } from '../reshard/cleanup/cleaner.js';
-import type { NodeContext } from './node-context.js';
-import type { NodePorts, NodeSetup } from './node-options.js';
-import type { ShardServices } from './shard-services.js';
-import type { WatchServices } from './watch-services.js';
+import { ReplicaReconciler } from '../cluster/membership/replica-reconciler.ts';
+import { StopGuard } from '../cluster/membership/stop-guard.ts';
+import { Compactor } from '../maintenance/compaction/compactor.ts';
+import type { DiskUse } from '../maintenance/compaction/disk-use.ts';
+import { Cleaner } from '../reshard/cleanup/cleaner.ts';
+import type { NodeContext } from './node-context.ts';
+import type { NodePorts, NodeSetup } from './node-options.ts';
+import type { ShardServices } from './shard-services.ts';
+import type { WatchServices } from './watch-services.ts';
 
 interface Dependencies {
   readonly diskUse: DiskUse;

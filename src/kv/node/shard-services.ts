@@ -1,25 +1,25 @@
 /** Wires the shard-level services: migration, membership changes, verification, backups and background maintenance. */
 
-import type { GroupId } from '../../raft/index.js';
-import { serveMembers } from '../cluster/membership/members-service.js';
-import { shardMethods } from '../cluster/replica/shard-methods.js';
-import { expiryTask, filterTask } from '../cluster/tasks/expiry-task.js';
-import { initialSlotsTask } from '../cluster/tasks/initial-slots-task.js';
-import { levelTask } from '../cluster/tasks/level-task.js';
-import { ShardMaintenance } from '../cluster/tasks/shard-maintenance.js';
-import { BackupSource } from '../maintenance/backup/backup-source.js';
-import { ScanService } from '../maintenance/verify/scan-service.js';
-import { pageImporter } from '../reshard/migration/destination.js';
-import { forgetTask } from '../reshard/migration/forget-task.js';
-import { LocalShards } from '../reshard/migration/local-shards.js';
-import { OrphanedMoves } from '../reshard/migration/orphaned-moves.js';
-import { OwnershipHints } from '../reshard/migration/ownership-hints.js';
-import { ShardPortAdapter } from '../reshard/migration/shard-port-adapter.js';
-import { serveShardQueries } from '../reshard/migration/shard-queries.js';
-import { MigrationSource } from '../reshard/migration/source.js';
-import type { KeyServices } from './key-services.js';
-import type { NodeContext } from './node-context.js';
-import type { WatchServices } from './watch-services.js';
+import type { GroupId } from '../../raft/index.ts';
+import { serveMembers } from '../cluster/membership/members-service.ts';
+import { shardMethods } from '../cluster/replica/shard-methods.ts';
+import { expiryTask, filterTask } from '../cluster/tasks/expiry-task.ts';
+import { initialSlotsTask } from '../cluster/tasks/initial-slots-task.ts';
+import { levelTask } from '../cluster/tasks/level-task.ts';
+import { ShardMaintenance } from '../cluster/tasks/shard-maintenance.ts';
+import { BackupSource } from '../maintenance/backup/backup-source.ts';
+import { ScanService } from '../maintenance/verify/scan-service.ts';
+import { pageImporter } from '../reshard/migration/destination.ts';
+import { forgetTask } from '../reshard/migration/forget-task.ts';
+import { LocalShards } from '../reshard/migration/local-shards.ts';
+import { OrphanedMoves } from '../reshard/migration/orphaned-moves.ts';
+import { OwnershipHints } from '../reshard/migration/ownership-hints.ts';
+import { ShardPortAdapter } from '../reshard/migration/shard-port-adapter.ts';
+import { serveShardQueries } from '../reshard/migration/shard-queries.ts';
+import { MigrationSource } from '../reshard/migration/source.ts';
+import type { KeyServices } from './key-services.ts';
+import type { NodeContext } from './node-context.ts';
+import type { WatchServices } from './watch-services.ts';
 
 export class ShardServices {
   readonly port: ShardPortAdapter;

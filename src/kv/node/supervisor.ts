@@ -6,11 +6,11 @@
  * The same applies to a full disk, in the few places that cannot wait for space, such as a failed sync of the log.
  * A node that finds that it was drained while it was down is reopened too, which makes it a new incarnation.
  */
-import { type Clock, isDiskFull } from '../../raft/index.js';
-import { DrainedWhileDownError } from '../cluster/peers/decommission.js';
-import { delay } from '../cluster/rpc/waiting.js';
-import { isOutOfDescriptors } from '../config/resources/process-limits.js';
-import type { NodeLogger } from '../telemetry/logger.js';
+import { type Clock, isDiskFull } from '../../raft/index.ts';
+import { DrainedWhileDownError } from '../cluster/peers/decommission.ts';
+import { delay } from '../cluster/rpc/waiting.ts';
+import { isOutOfDescriptors } from '../config/resources/process-limits.ts';
+import type { NodeLogger } from '../telemetry/logger.ts';
 
 const RETRY_MS = 1_000;
 

@@ -1,6 +1,6 @@
 /** The real implementations of the clock, randomness and event loop ports. */
 import { performance } from 'node:perf_hooks';
-import type { Clock, Random, Timer } from '../../raft/index.js';
+import type { Clock, Random, Timer } from '../../raft/index.ts';
 
 /** `setTimeout` treats a longer delay as 1 ms. Copy timeouts double after each failure and can exceed this. */
 const MAX_TIMEOUT_MS = 2 ** 31 - 1;

@@ -1,14 +1,14 @@
 /** Wires the services that keep, serve and stream the change history. */
 
-import { hasMajority, nodesOf, rebuildsOf, type ShardMap } from '../../shardctrl/index.js';
-import { PinnedViews } from '../cluster/replica/pinned-views.js';
-import { HistoryClient } from '../data/watch/history-client.js';
-import { serveHistory } from '../data/watch/history-service.js';
-import { Retention } from '../data/watch/retention.js';
-import { WatchService } from '../data/watch/watch-service.js';
-import type { PinnedRecords } from '../storage/store/index.js';
-import type { NodeContext } from './node-context.js';
-import type { NodeSetup } from './node-options.js';
+import { hasMajority, nodesOf, rebuildsOf, type ShardMap } from '../../shardctrl/index.ts';
+import { PinnedViews } from '../cluster/replica/pinned-views.ts';
+import { HistoryClient } from '../data/watch/history-client.ts';
+import { serveHistory } from '../data/watch/history-service.ts';
+import { Retention } from '../data/watch/retention.ts';
+import { WatchService } from '../data/watch/watch-service.ts';
+import type { PinnedRecords } from '../storage/store/index.ts';
+import type { NodeContext } from './node-context.ts';
+import type { NodeSetup } from './node-options.ts';
 
 /** A view lives as long as its watcher renews it, however slowly the client reads. */
 const VIEW_LIMITS = { maxViews: 4_096, lifetimeMs: Number.POSITIVE_INFINITY };

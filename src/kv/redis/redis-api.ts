@@ -3,21 +3,21 @@
 import { randomBytes, randomInt } from 'node:crypto';
 import { createServer, type Server, type Socket } from 'node:net';
 import { createServer as createTlsServer } from 'node:tls';
-import type { KvService } from '../api/index.js';
-import type { ConnectionProtocol } from '../server/admission/connection-limit.js';
-import type { ApiCertificate } from '../server/admission/tls-handshakes.js';
-import { ClientTurnBudget } from '../server/admission/turn-scheduler.js';
-import { Connection, type ConnectionServices, TOO_MANY_CLIENTS } from './connections/connection.js';
-import { ServerFigures } from './connections/server-figures.js';
-import { resetCollectionCache } from './keyspace/collection.js';
-import { Hub } from './pubsub/hub.js';
-import { ScriptCache } from './scripts/script-cache.js';
-import { ScriptPool } from './scripts/script-pool.js';
-import { ScriptThread } from './scripts/script-thread.js';
-import { SharedScripts } from './scripts/shared-scripts.js';
-import { Executor } from './steps/executor.js';
+import type { KvService } from '../api/index.ts';
+import type { ConnectionProtocol } from '../server/admission/connection-limit.ts';
+import type { ApiCertificate } from '../server/admission/tls-handshakes.ts';
+import { ClientTurnBudget } from '../server/admission/turn-scheduler.ts';
+import { Connection, type ConnectionServices, TOO_MANY_CLIENTS } from './connections/connection.ts';
+import { ServerFigures } from './connections/server-figures.ts';
+import { resetCollectionCache } from './keyspace/collection.ts';
+import { Hub } from './pubsub/hub.ts';
+import { ScriptCache } from './scripts/script-cache.ts';
+import { ScriptPool } from './scripts/script-pool.ts';
+import { ScriptThread } from './scripts/script-thread.ts';
+import { SharedScripts } from './scripts/shared-scripts.ts';
+import { Executor } from './steps/executor.ts';
 
-export { REDIS_OPERATIONS } from './connections/connection.js';
+export { REDIS_OPERATIONS } from './connections/connection.ts';
 
 export interface RedisApiOptions
   extends Pick<
@@ -48,7 +48,7 @@ export interface RedisApi {
 }
 
 /** The build puts it beside this module. */
-const SCRIPT_WORKER = new URL('./script-worker.js', import.meta.url);
+const SCRIPT_WORKER = new URL('./script-worker.ts', import.meta.url);
 const TLS_REQUIRED = '-ERR this node requires TLS; use rediss:// instead of redis://\r\n';
 /** Idle connections have no timeout, so TCP keep-alive is needed to detect clients that have vanished. */
 const KEEP_ALIVE_MS = 60_000;

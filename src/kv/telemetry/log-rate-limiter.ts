@@ -1,5 +1,5 @@
 /** Limits each distinct transport event to one log line a minute. A rejected peer may redial every second for days. */
-import type { TransportEvent } from '../../raft/index.js';
+import type { TransportEvent } from '../../raft/index.ts';
 
 const INTERVAL_MS = 60_000;
 /** Bounds memory use, since reasons can contain text sent by a peer. */

@@ -1,7 +1,7 @@
 /** The default logger of a node. */
 import { pino } from 'pino';
-import { escapeControls } from '../api/text/terminal.js';
-import { ERROR_FIELDS, type NodeLogger, withInfoLevel } from './logger.js';
+import { escapeControls } from '../api/text/terminal.ts';
+import { ERROR_FIELDS, type NodeLogger, withInfoLevel } from './logger.ts';
 
 /** One request can cause 10,000 audit records at once, which is faster than the reader of a pipe takes them. */
 const MAX_BUFFERED_BYTES = 16 * 1024 * 1024;

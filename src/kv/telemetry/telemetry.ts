@@ -16,11 +16,11 @@ import {
   MeterProvider,
   type MetricData,
 } from '@opentelemetry/sdk-metrics';
-import { DURATION_BOUNDS_MS, type DurationHistogram } from '../../raft/index.js';
-import { systemClock } from '../client/system-ports.js';
-import { sharedRead } from '../cluster/rpc/shared-read.js';
-import type { NodeLogger } from './logger.js';
-import type { Metric, Reading, Series } from './metrics/metric.js';
+import { DURATION_BOUNDS_MS, type DurationHistogram } from '../../raft/index.ts';
+import { systemClock } from '../client/system-ports.ts';
+import { sharedRead } from '../cluster/rpc/shared-read.ts';
+import type { NodeLogger } from './logger.ts';
+import type { Metric, Reading, Series } from './metrics/metric.ts';
 
 /** Concurrent scrapes share one collection, which takes many milliseconds on a node with many replicas. */
 const SCRAPE_GAP_MS = 50;

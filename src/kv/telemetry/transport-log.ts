@@ -1,6 +1,6 @@
 /** Logs the events of the peer transport. They explain why a peer is unreachable; `HealthObserver` logs that it is. */
-import type { TransportEvent } from '../../raft/index.js';
-import type { NodeLogger } from './logger.js';
+import type { TransportEvent } from '../../raft/index.ts';
+import type { NodeLogger } from './logger.ts';
 
 /** Connections break at every restart. The other events need an operator. */
 const LINES: Record<TransportEvent['name'], readonly [level: 'info' | 'warn', text: string]> = {

@@ -1,5 +1,5 @@
 /** Reads a cluster's time and id. Tools compute expiry times from its clock, because the local clock may be wrong. */
-import type { QuorateClient } from '../client/index.js';
+import type { QuorateClient } from '../client/index.ts';
 
 /** Resolves to the cluster's Unix time in milliseconds. */
 export const readClusterTime = async (client: QuorateClient): Promise<number> =>

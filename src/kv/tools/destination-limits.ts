@@ -1,6 +1,6 @@
 /** Checks keys against the limits of the cluster that is to store them, so that a restore or an import can fail early. */
-import { quotedKey } from '../api/text/key-json.js';
-import type { QuorateClient } from '../client/index.js';
+import { quotedKey } from '../api/text/key-json.ts';
+import type { QuorateClient } from '../client/index.ts';
 
 const KEYS_NAMED = 5;
 

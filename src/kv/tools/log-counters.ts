@@ -3,11 +3,11 @@
  * counter, every append to the log would fail with `conflict`. Nothing marks a key as a log, so it is recognized by its
  * name, its value and its entries.
  */
-import { parseInt64 } from '../api/data/counter.js';
-import { hasPrefix } from '../api/data/key-range.js';
-import { entryKey, logNameFault, logOf, positionOf } from '../api/data/log-keys.js';
-import { hasCode } from '../client/errors.js';
-import type { ListedKey, QuorateClient } from '../client/index.js';
+import { parseInt64 } from '../api/data/counter.ts';
+import { hasPrefix } from '../api/data/key-range.ts';
+import { entryKey, logNameFault, logOf, positionOf } from '../api/data/log-keys.ts';
+import { hasCode } from '../client/errors.ts';
+import type { ListedKey, QuorateClient } from '../client/index.ts';
 
 const MAX_COUNTER_BYTES = 19;
 

@@ -1,11 +1,11 @@
 /** The mutable state shared by the modules of the core (Figure 3.1), and the transitions between roles. */
 
-import { DivergedError } from './errors.js';
-import { Leadership } from './leadership/leadership.js';
-import { LogView } from './log/log-view.js';
-import { ForwardedReads } from './reads/forwarded-reads.js';
-import { Outbox } from './ready/outbox.js';
-import { WriteQueue } from './ready/write-queue.js';
+import { DivergedError } from './errors.ts';
+import { Leadership } from './leadership/leadership.ts';
+import { LogView } from './log/log-view.ts';
+import { ForwardedReads } from './reads/forwarded-reads.ts';
+import { Outbox } from './ready/outbox.ts';
+import { WriteQueue } from './ready/write-queue.ts';
 import {
   type ConfState,
   type CoreOptions,
@@ -20,7 +20,7 @@ import {
   type Role,
   type Term,
   term,
-} from './types.js';
+} from './types.ts';
 
 /** Number of election attempts with a short timeout after the leader's process has exited. */
 const FAST_ELECTIONS = 3;

@@ -6,12 +6,12 @@
  * their tests.
  */
 
-export { DivergedError, LostEntriesError } from './errors.js';
-export { entryBytes } from './log/log-view.js';
-export { isMember } from './membership/confchange.js';
-export { decodeConfChange, encodeConfChange } from './membership/confchange-codec.js';
-export * from './messages.js';
-export { RaftCore } from './raft-core.js';
-export type { Ready } from './ready/ready.js';
-export { entryChecksum } from './replication/divergence.js';
-export * from './types.js';
+export { DivergedError, LostEntriesError } from './errors.ts';
+export { entryBytes } from './log/log-view.ts';
+export { isMember } from './membership/confchange.ts';
+export { decodeConfChange, encodeConfChange } from './membership/confchange-codec.ts';
+export * from './messages.ts';
+export { RaftCore } from './raft-core.ts';
+export type { Ready } from './ready/ready.ts';
+export { entryChecksum } from './replication/divergence.ts';
+export * from './types.ts';

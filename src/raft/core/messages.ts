@@ -2,7 +2,7 @@
  * The messages between the replicas of a group. Write the fields of a message in the order of their declaration, so that
  * all messages of a type share one V8 hidden class.
  */
-import type { Entry, Index, ReplicaId, SnapshotMeta, Term } from './types.js';
+import type { Entry, Index, ReplicaId, SnapshotMeta, Term } from './types.ts';
 
 /** The numbers are part of the wire format. */
 export const MessageType = {

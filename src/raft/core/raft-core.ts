@@ -4,16 +4,16 @@
  * returns. See docs/design/raft.md.
  */
 
-import { CoreState, NO_DATA } from './core-state.js';
-import { campaignForTransfer, ownVotePersisted, startElection } from './leadership/election.js';
-import type { Leadership } from './leadership/leadership.js';
-import { checkSlowDisk } from './leadership/slow-disk.js';
-import { tickTransfer, transferLeader } from './leadership/transfer.js';
-import { ENTRY_OVERHEAD_BYTES } from './log/log-view.js';
-import { appliedTo, isSettled, maybeFinishChange, proposeConfChange } from './membership/membership.js';
-import type { Message } from './messages.js';
-import { hasReadsDue, requestRead, retryForwardedRead, startReads } from './reads/reads.js';
-import type { Ready } from './ready/ready.js';
+import { CoreState, NO_DATA } from './core-state.ts';
+import { campaignForTransfer, ownVotePersisted, startElection } from './leadership/election.ts';
+import type { Leadership } from './leadership/leadership.ts';
+import { checkSlowDisk } from './leadership/slow-disk.ts';
+import { tickTransfer, transferLeader } from './leadership/transfer.ts';
+import { ENTRY_OVERHEAD_BYTES } from './log/log-view.ts';
+import { appliedTo, isSettled, maybeFinishChange, proposeConfChange } from './membership/membership.ts';
+import type { Message } from './messages.ts';
+import { hasReadsDue, requestRead, retryForwardedRead, startReads } from './reads/reads.ts';
+import type { Ready } from './ready/ready.ts';
 import {
   firstRetained,
   hasAppends,
@@ -24,8 +24,8 @@ import {
   sendHeartbeats,
   sendRetained,
   takeSnapshotsDue,
-} from './replication/replication.js';
-import { step } from './step.js';
+} from './replication/replication.ts';
+import { step } from './step.ts';
 import {
   type ConfChange,
   type ConfChangeResult,
@@ -45,7 +45,7 @@ import {
   type SnapshotMeta,
   type Term,
   type TransferResult,
-} from './types.js';
+} from './types.ts';
 
 const NO_MESSAGES: readonly Message[] = Object.freeze([]);
 const NO_READS: readonly ReadState[] = Object.freeze([]);

@@ -1,6 +1,6 @@
 /** Handles an incoming message: applies the term rules (section 3.3), then dispatches by type. */
 
-import type { CoreState } from './core-state.js';
+import type { CoreState } from './core-state.ts';
 import {
   campaignForTransfer,
   handleVoteRequest,
@@ -8,14 +8,14 @@ import {
   ignoresVoteRequest,
   learnCommitted,
   rejectVote,
-} from './leadership/election.js';
-import type { Leadership } from './leadership/leadership.js';
-import { maybeSendTimeoutNow } from './leadership/transfer.js';
-import { type HeartbeatResponse, isVoteRequest, isVoteResponse, type Message, MessageType } from './messages.js';
-import { countRoundAck, handleReadIndex, handleReadIndexResponse } from './reads/reads.js';
-import { handleAppend, handleHeartbeat, handleInstallSnapshot } from './replication/follower.js';
-import { handleAppendResponse, handleHeartbeatResponse } from './replication/replication.js';
-import { index, NO_REPLICA } from './types.js';
+} from './leadership/election.ts';
+import type { Leadership } from './leadership/leadership.ts';
+import { maybeSendTimeoutNow } from './leadership/transfer.ts';
+import { type HeartbeatResponse, isVoteRequest, isVoteResponse, type Message, MessageType } from './messages.ts';
+import { countRoundAck, handleReadIndex, handleReadIndexResponse } from './reads/reads.ts';
+import { handleAppend, handleHeartbeat, handleInstallSnapshot } from './replication/follower.ts';
+import { handleAppendResponse, handleHeartbeatResponse } from './replication/replication.ts';
+import { index, NO_REPLICA } from './types.ts';
 
 export function step(core: CoreState, incoming: Message): void {
   // A rebuilt replica gets a new id (section 3.8). A message for the old id relies on entries and votes that the new

@@ -7,8 +7,8 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { ClassicLevel } from 'classic-level';
 import { Level } from 'level';
-import { LogLockedError } from './segments/log-error.js';
-import { isDiskFull } from './segments/log-files.js';
+import { LogLockedError } from './segments/log-error.ts';
+import { isDiskFull } from './segments/log-files.ts';
 
 export interface DirectoryLock {
   release(): Promise<void>;

@@ -3,12 +3,12 @@
  * compactions can occupy libuv's thread pool and would stall commits.
  */
 import { type MessagePort, parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
-import { NodeLogFiles } from './node-log-files.js';
-import { asError, LogClosedError } from './segments/log-error.js';
-import { isDiskFull } from './segments/log-files.js';
-import { SegmentedLog, type SegmentedLogOptions } from './segments/segmented-log.js';
-import type { StoredGroup, StoredRun } from './segments/stored-group.js';
-import { decodeArguments, type Frame, FrameKind, RingReader, SharedControl } from './shared-ring.js';
+import { NodeLogFiles } from './node-log-files.ts';
+import { asError, LogClosedError } from './segments/log-error.ts';
+import { isDiskFull } from './segments/log-files.ts';
+import { SegmentedLog, type SegmentedLogOptions } from './segments/segmented-log.ts';
+import type { StoredGroup, StoredRun } from './segments/stored-group.ts';
+import { decodeArguments, type Frame, FrameKind, RingReader, SharedControl } from './shared-ring.ts';
 
 export interface LogWorkerData extends Omit<SegmentedLogOptions, 'salt'> {
   readonly directory: string;
@@ -40,7 +40,7 @@ const NO_FRAMES: readonly Frame[] = [];
 function main(): void {
   const port = parentPort;
   if (port === null) throw new Error('invariant: the log worker runs in a worker thread only');
-  const post: Post = (message, transfer) => port.postMessage(message, transfer);
+  const post: Post = (message, transfer = []) => port.postMessage(message, transfer);
   try {
     const data = workerData as LogWorkerData;
     const control = new SharedControl(data.control);

@@ -15,11 +15,10 @@ import {
   writevSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { statVolumeBlocking, syncDirectoryBlocking, type VolumeStats } from '../../file-system.js';
-import { DurationHistogram } from '../duration-histogram.js';
-import { freeBuffer } from './free-buffer.js';
-import { LogCorruptError } from './segments/log-error.js';
-import { isDiskFull, type LogFile, type LogFiles } from './segments/log-files.js';
+import { statVolumeBlocking, syncDirectoryBlocking, type VolumeStats } from '../../file-system.ts';
+import { DurationHistogram } from '../duration-histogram.ts';
+import { LogCorruptError } from './segments/log-error.ts';
+import { isDiskFull, type LogFile, type LogFiles } from './segments/log-files.ts';
 
 const MIB = 1024 * 1024;
 /** With fewer inodes left, no database can be opened. */
@@ -82,7 +81,8 @@ class NodeLogFile implements LogFile {
   }
 
   free(bytes: Buffer): void {
-    freeBuffer(bytes);
+    // A quiet thread may never collect garbage. `read` allocates a buffer of its own for each result.
+    (bytes.buffer as ArrayBuffer).transfer(0);
   }
 
   write(buffers: readonly Uint8Array[], offset: number): void {

@@ -10,7 +10,7 @@
  * by message, and it occupies half of the ring, which bounds the number of such messages. The ring is never replaced by
  * a larger one: shared memory does not trigger V8's garbage collection, so old rings would pile up in the worker.
  */
-import { DurationHistogram } from '../duration-histogram.js';
+import { DurationHistogram } from '../duration-histogram.ts';
 
 const CONTROL_WORDS = 8;
 const STATS_WORDS = 4;

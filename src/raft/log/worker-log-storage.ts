@@ -5,16 +5,16 @@
 
 import { randomBytes } from 'node:crypto';
 import { Worker } from 'node:worker_threads';
-import type { Entry, GroupId, Index, Term } from '../core/index.js';
-import type { DurationHistogram } from '../duration-histogram.js';
-import type { LogStats, LogStorage, LogWrite, RecoveredGroup } from '../ports.js';
-import { type DirectoryLock, lockDirectory } from './directory-lock.js';
-import type { LogWorkerData, LogWorkerMessage } from './log-worker.js';
-import { asError, LogClosedError, reviveError } from './segments/log-error.js';
-import { DEFAULT_SEGMENT_BYTES, DEFAULT_ZERO_AHEAD_BYTES } from './segments/segmented-log.js';
-import { entriesOf, type StoredGroup, toRecovered } from './segments/stored-group.js';
-import { encodeArguments, type Frame, FrameKind, RingWriter, SharedControl } from './shared-ring.js';
-import { type BatchWaiters, type ReadyBatch, WriteBatcher } from './write-batcher.js';
+import type { Entry, GroupId, Index, Term } from '../core/index.ts';
+import type { DurationHistogram } from '../duration-histogram.ts';
+import type { LogStats, LogStorage, LogWrite, RecoveredGroup } from '../ports.ts';
+import { type DirectoryLock, lockDirectory } from './directory-lock.ts';
+import type { LogWorkerData, LogWorkerMessage } from './log-worker.ts';
+import { asError, LogClosedError, reviveError } from './segments/log-error.ts';
+import { DEFAULT_SEGMENT_BYTES, DEFAULT_ZERO_AHEAD_BYTES } from './segments/segmented-log.ts';
+import { entriesOf, type StoredGroup, toRecovered } from './segments/stored-group.ts';
+import { encodeArguments, type Frame, FrameKind, RingWriter, SharedControl } from './shared-ring.ts';
+import { type BatchWaiters, type ReadyBatch, WriteBatcher } from './write-batcher.ts';
 
 interface OpenLogOptions {
   /** Created if it does not exist. */
@@ -27,7 +27,7 @@ interface OpenLogOptions {
   readonly zeroAheadBytes?: number;
   /** See `SegmentedLogOptions`. Default 0. */
   readonly headroomBytes?: number;
-  /** The script of the worker thread. Default: `log-worker.js` beside this file. */
+  /** The script of the worker thread. Default: `log-worker.ts` beside this file. */
   readonly workerUrl?: URL;
 }
 
@@ -50,7 +50,7 @@ export async function openLogStorage(options: OpenLogOptions): Promise<LogStorag
     control: control.memory,
     ring,
   };
-  const url = options.workerUrl ?? new URL('./log-worker.js', import.meta.url);
+  const url = options.workerUrl ?? new URL('./log-worker.ts', import.meta.url);
   // An embedding process may have flags that break a worker, such as `--input-type` or a loader.
   const worker = new Worker(url, { workerData, execArgv: [], resourceLimits: WORKER_LIMITS });
   try {

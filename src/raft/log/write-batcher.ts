@@ -1,8 +1,8 @@
 /** Group commit: validates writes and encodes them into one batch, whose callers share a promise. */
-import type { GroupId, Index, Term } from '../core/index.js';
-import type { LogWrite } from '../ports.js';
-import { BatchEncoder, checkEntrySize } from './segments/batch-encoder.js';
-import type { StoredGroup } from './segments/stored-group.js';
+import type { GroupId, Index, Term } from '../core/index.ts';
+import type { LogWrite } from '../ports.ts';
+import { BatchEncoder, checkEntrySize } from './segments/batch-encoder.ts';
+import type { StoredGroup } from './segments/stored-group.ts';
 
 export interface BatchWaiters {
   readonly promise: Promise<void>;

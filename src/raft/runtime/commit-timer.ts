@@ -1,7 +1,7 @@
 /** Measures how long a leader's batches of proposals take to commit. */
-import type { Entry, Term } from '../core/index.js';
-import type { DurationHistogram } from '../duration-histogram.js';
-import type { Clock } from '../ports.js';
+import type { Entry, Term } from '../core/index.ts';
+import type { DurationHistogram } from '../duration-histogram.ts';
+import type { Clock } from '../ports.ts';
 
 export class CommitTimer {
   readonly #clock: Clock;

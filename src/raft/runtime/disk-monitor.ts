@@ -4,7 +4,7 @@
  *
  * Time advances only through `advance`. A process pause, a host suspend or a clock jump therefore adds no waiting time.
  */
-import type { LogStorage, StateEngines } from '../ports.js';
+import type { LogStorage, StateEngines } from '../ports.ts';
 
 /** `log` is a synced write. `state` is an operation that may have to wait for the engines' background work. */
 type DiskOperation = 'log' | 'state';

@@ -2,7 +2,7 @@
  * Copies entry payloads into per-group memory blocks. Payloads arrive as views of shared buffers (transport frames,
  * Node's buffer pool), which one entry of an idle group would otherwise retain until it is compacted.
  */
-import type { Entry } from '../core/index.js';
+import type { Entry } from '../core/index.ts';
 
 const FIRST_BYTES = 1024;
 const BLOCK_BYTES = 64 * 1024;

@@ -1,7 +1,7 @@
 /** Campaigns for a new group on each heartbeat interval for a while, because the other members may not exist yet. */
-import { NO_REPLICA } from '../core/index.js';
-import { TICKS_PER_HEARTBEAT } from './context/environment.js';
-import type { ReplicaContext } from './context/replica-context.js';
+import { NO_REPLICA } from '../core/index.ts';
+import { TICKS_PER_HEARTBEAT } from './context/environment.ts';
+import type { ReplicaContext } from './context/replica-context.ts';
 
 /** Shorter than the minimum election timeout, so that no other member campaigns in the meantime. */
 const PREFERRED_LEADER_TICKS = 8 * TICKS_PER_HEARTBEAT;

@@ -4,8 +4,8 @@
  * The lost members may have used indexes beyond this replica's log, and applications derive ids from indexes. The new
  * log therefore starts in a later *generation*: a range of indexes that no earlier log can have reached.
  */
-import { EntryKind, type GroupId, index, NO_MEMBERS, type NodeId, term } from '../core/index.js';
-import type { RecoveredGroup } from '../ports.js';
+import { EntryKind, type GroupId, index, NO_MEMBERS, type NodeId, term } from '../core/index.ts';
+import type { RecoveredGroup } from '../ports.ts';
 
 /** Eight months at 50,000 entries per second. */
 const GENERATION_ENTRIES = 2 ** 40;

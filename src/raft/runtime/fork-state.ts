@@ -1,10 +1,10 @@
 /** Turns a checkpoint into the first state and log of a forked group. */
 
-import { asBuffer } from '../byte-reader.js';
-import { type GroupId, type HardState, index, NO_MEMBERS, type SnapshotMeta, term } from '../core/index.js';
-import type { Clock, EngineOp, Fork, RecoveredGroup, StateEngine, StateRows } from '../ports.js';
-import { nameOf } from '../sorted-rows.js';
-import { AppliedState, encodeMeta, META_KEY } from './apply/applied-state.js';
+import { asBuffer } from '../byte-reader.ts';
+import { type GroupId, type HardState, index, NO_MEMBERS, type SnapshotMeta, term } from '../core/index.ts';
+import type { Clock, EngineOp, Fork, RecoveredGroup, StateEngine, StateRows } from '../ports.ts';
+import { nameOf } from '../sorted-rows.ts';
+import { AppliedState, encodeMeta, META_KEY } from './apply/applied-state.ts';
 
 /** Ends the name of an engine that began as a checkpoint. */
 export const FORK_SUFFIX = '-fork';

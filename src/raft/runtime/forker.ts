@@ -5,12 +5,12 @@
  * snapshot, one log record that names the new engine makes it atomic across crashes. A fork that fails is not retried,
  * because the source's engine has moved on.
  */
-import type { GroupId } from '../core/index.js';
-import type { Fork, RecoveredGroup, StateEngine } from '../ports.js';
-import { asError, isCorruption } from './context/corruption.js';
-import type { ReplicaEnvironment } from './context/environment.js';
-import { FORK_SUFFIX, forkedLog, writeForkState } from './fork-state.js';
-import type { Replica } from './replica.js';
+import type { GroupId } from '../core/index.ts';
+import type { Fork, RecoveredGroup, StateEngine } from '../ports.ts';
+import { asError, isCorruption } from './context/corruption.ts';
+import type { ReplicaEnvironment } from './context/environment.ts';
+import { FORK_SUFFIX, forkedLog, writeForkState } from './fork-state.ts';
+import type { Replica } from './replica.ts';
 
 interface ForkHost {
   get(group: GroupId): Replica | undefined;

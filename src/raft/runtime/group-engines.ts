@@ -1,6 +1,6 @@
 /** Names the state engines of a node's groups, and deletes those that no log refers to. */
-import type { GroupId } from '../core/index.js';
-import type { RecoveredGroup, StateEngines } from '../ports.js';
+import type { GroupId } from '../core/index.ts';
+import type { RecoveredGroup, StateEngines } from '../ports.ts';
 
 /** `g<group>-<serial>` and an optional suffix. The serial is unique on this node. */
 const ENGINE_NAME = /^g(\d+)-(\d+)/;

@@ -14,11 +14,11 @@ import {
   type NodeId,
   type RaftCore,
   type ReplicaId,
-} from '../core/index.js';
-import type { ReplicaContext } from './context/replica-context.js';
-import { HeartbeatEchoes } from './read/heartbeat-echoes.js';
-import type { LeaderContact } from './read/leader-contact.js';
-import type { PauseDetector } from './read/pause-detector.js';
+} from '../core/index.ts';
+import type { ReplicaContext } from './context/replica-context.ts';
+import { HeartbeatEchoes } from './read/heartbeat-echoes.ts';
+import type { LeaderContact } from './read/leader-contact.ts';
+import type { PauseDetector } from './read/pause-detector.ts';
 
 /**
  * Commit bound sent by a leader that no quorum has confirmed for an election timeout. Another leader may have committed

@@ -1,12 +1,12 @@
 /** The runtime: drives Raft cores with a log, a transport and state engines. */
-export { appliedIndexOf } from './apply/applied-state.js';
-export type { ProposalRejection, ProposalWaiter } from './apply/pending-proposals.js';
-export { isUnreadable, ReplicaCorruptError, UnsupportedFormatError } from './context/corruption.js';
-export type { EventSink, RaftSettings } from './context/environment.js';
-export { forcedReplicaId, generationOf } from './forced-log.js';
-export { wallClockOffsetMs } from './read/clock-jump-detector.js';
-export type { ReadWaiter } from './read/pending-reads.js';
-export { readBarrier } from './read/read-barrier.js';
-export type { Replica } from './replica.js';
-export { ReplicaHost } from './replica-host.js';
-export type { SnapshotProgress } from './snapshot/snapshot-sender.js';
+export { appliedIndexOf } from './apply/applied-state.ts';
+export type { ProposalRejection, ProposalWaiter } from './apply/pending-proposals.ts';
+export { isUnreadable, ReplicaCorruptError, UnsupportedFormatError } from './context/corruption.ts';
+export type { EventSink, RaftSettings } from './context/environment.ts';
+export { forcedReplicaId, generationOf } from './forced-log.ts';
+export { wallClockOffsetMs } from './read/clock-jump-detector.ts';
+export type { ReadWaiter } from './read/pending-reads.ts';
+export { readBarrier } from './read/read-barrier.ts';
+export type { Replica } from './replica.ts';
+export { ReplicaHost } from './replica-host.ts';
+export type { SnapshotProgress } from './snapshot/snapshot-sender.ts';

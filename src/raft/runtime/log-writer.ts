@@ -3,12 +3,12 @@
  * the core (dissertation section 3.8). Those messages are votes and acknowledgements. If a crash could undo them, the
  * replica could vote twice in a term, or lose an entry that the leader has counted towards a commit.
  */
-import type { Message, Ready } from '../core/index.js';
-import type { SnapshotRecord } from '../ports.js';
-import { asError } from './context/corruption.js';
-import type { ReplicaContext } from './context/replica-context.js';
-import type { GroupPeers } from './group-peers.js';
-import type { SwitchWriter } from './snapshot/snapshot-installer.js';
+import type { Message, Ready } from '../core/index.ts';
+import type { SnapshotRecord } from '../ports.ts';
+import { asError } from './context/corruption.ts';
+import type { ReplicaContext } from './context/replica-context.ts';
+import type { GroupPeers } from './group-peers.ts';
+import type { SwitchWriter } from './snapshot/snapshot-installer.ts';
 
 export class LogWriter implements SwitchWriter {
   readonly #context: ReplicaContext;
@@ -35,7 +35,7 @@ export class LogWriter implements SwitchWriter {
     const { environment, group, lifecycle } = this.#context;
     this.#inFlight++;
     const durable = environment.log.append({ group, hardState, snapshot: null, entries });
-    environment.disk.track('log', durable);
+    void environment.disk.track('log', durable);
     // `persisted(seq)` covers all earlier writes too. If a snapshot is still being installed, this write waits for it,
     // or the core would treat the snapshot as applied while the old state is still active.
     const acknowledged = this.#switching === null ? durable : durable.then(() => this.#switching);
@@ -53,7 +53,7 @@ export class LogWriter implements SwitchWriter {
     const { environment, group, lifecycle } = this.#context;
     this.#inFlight++;
     const durable = environment.log.append({ group, hardState, snapshot, entries });
-    environment.disk.track('log', durable);
+    void environment.disk.track('log', durable);
     this.#switching = durable.then(() => {
       this.#inFlight--;
       this.#switching = null;

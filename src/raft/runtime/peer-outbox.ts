@@ -2,9 +2,9 @@
  * Batches each turn's messages into one frame per peer. Appends get one frame and transport lane per group, so that a
  * busy group cannot delay heartbeats or other groups on a slow link.
  */
-import { type GroupId, type Message, MessageType, type NodeId, type ReplicaId } from '../core/index.js';
-import { Channel, type Clock, type Timer, type Transport } from '../ports.js';
-import { encodeMessages, type GroupMessage } from '../transport/index.js';
+import { type GroupId, type Message, MessageType, type NodeId, type ReplicaId } from '../core/index.ts';
+import { Channel, type Clock, type Timer, type Transport } from '../ports.ts';
+import { encodeMessages, type GroupMessage } from '../transport/index.ts';
 
 const COMMIT_NOTICE_DELAY_MS = 2;
 /** After this long without a commit notice, another message is unlikely to follow the next one soon. */

@@ -5,7 +5,7 @@
  * New proposals wait until those of the last such turn are applied. Waiting pays only while CPU is short, so it is
  * limited to a multiple of the event loop's delay, and a node with time to spare does not wait at all.
  */
-import type { Clock, Timer } from '../ports.js';
+import type { Clock, Timer } from '../ports.ts';
 
 /** Timers are this late even on an idle event loop. */
 const IDLE_LATE_MS = 1.5;

@@ -9,9 +9,9 @@
  * backoff grows fourfold on each timeout and halves on each success.
  */
 
-import type { Clock, Timer } from '../ports.js';
-import type { ProposalRejection, ProposalWaiter } from './apply/pending-proposals.js';
-import { RaftStats } from './context/raft-stats.js';
+import type { Clock, Timer } from '../ports.ts';
+import type { ProposalRejection, ProposalWaiter } from './apply/pending-proposals.ts';
+import { RaftStats } from './context/raft-stats.ts';
 
 interface Proposal {
   readonly data: Uint8Array;

@@ -3,20 +3,20 @@
  * `Ready` in the required order.
  */
 
-import { index, type Ready, type ReplicaId } from '../core/index.js';
-import type { Applier } from './apply/applier.js';
-import type { PendingProposals } from './apply/pending-proposals.js';
-import { CommitTimer } from './commit-timer.js';
-import type { ReplicaContext } from './context/replica-context.js';
-import type { GroupPeers } from './group-peers.js';
-import type { LogWriter } from './log-writer.js';
-import type { ProposalGate, Proposer } from './proposal-gate.js';
-import type { ProposalInbox } from './proposal-inbox.js';
-import type { PendingReads } from './read/pending-reads.js';
-import type { CatchUpReader } from './snapshot/catch-up-reader.js';
-import type { LogCompaction } from './snapshot/log-compaction.js';
-import type { SnapshotInstaller } from './snapshot/snapshot-installer.js';
-import type { SnapshotSenders } from './snapshot/snapshot-senders.js';
+import { index, type Ready, type ReplicaId } from '../core/index.ts';
+import type { Applier } from './apply/applier.ts';
+import type { PendingProposals } from './apply/pending-proposals.ts';
+import { CommitTimer } from './commit-timer.ts';
+import type { ReplicaContext } from './context/replica-context.ts';
+import type { GroupPeers } from './group-peers.ts';
+import type { LogWriter } from './log-writer.ts';
+import type { ProposalGate, Proposer } from './proposal-gate.ts';
+import type { ProposalInbox } from './proposal-inbox.ts';
+import type { PendingReads } from './read/pending-reads.ts';
+import type { CatchUpReader } from './snapshot/catch-up-reader.ts';
+import type { LogCompaction } from './snapshot/log-compaction.ts';
+import type { SnapshotInstaller } from './snapshot/snapshot-installer.ts';
+import type { SnapshotSenders } from './snapshot/snapshot-senders.ts';
 
 interface ReadyLoopParts {
   readonly gate: ProposalGate;

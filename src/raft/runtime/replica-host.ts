@@ -12,8 +12,8 @@ import {
   type NodeId,
   type ReplicaId,
   term,
-} from '../core/index.js';
-import { every } from '../periodic.js';
+} from '../core/index.ts';
+import { every } from '../periodic.ts';
 import {
   Channel,
   type RecoveredGroup,
@@ -21,24 +21,24 @@ import {
   type StateEngine,
   type Timer,
   type Transport,
-} from '../ports.js';
-import { decodeMessages } from '../transport/index.js';
-import { RowCache } from './apply/row-cache.js';
-import { asError, isCorruption, ReplicaCorruptError, UnsupportedFormatError } from './context/corruption.js';
-import { type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.js';
-import { RaftStats } from './context/raft-stats.js';
-import { DiskMonitor } from './disk-monitor.js';
-import { forcedLog, forcedReplicaId } from './forced-log.js';
-import { Forker } from './forker.js';
-import { GroupEngines } from './group-engines.js';
-import { PeerOutbox } from './peer-outbox.js';
-import { ProposalGate } from './proposal-gate.js';
-import { PauseDetector } from './read/pause-detector.js';
-import { ReadBudget } from './read/read-budget.js';
-import { Replica, type SharedResources } from './replica.js';
-import { decodeSnapshotFrame } from './snapshot/snapshot-codec.js';
-import { readStopNote } from './stop-note.js';
-import { TurnLoop } from './turn-loop.js';
+} from '../ports.ts';
+import { decodeMessages } from '../transport/index.ts';
+import { RowCache } from './apply/row-cache.ts';
+import { asError, isCorruption, ReplicaCorruptError, UnsupportedFormatError } from './context/corruption.ts';
+import { type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.ts';
+import { RaftStats } from './context/raft-stats.ts';
+import { DiskMonitor } from './disk-monitor.ts';
+import { forcedLog, forcedReplicaId } from './forced-log.ts';
+import { Forker } from './forker.ts';
+import { GroupEngines } from './group-engines.ts';
+import { PeerOutbox } from './peer-outbox.ts';
+import { ProposalGate } from './proposal-gate.ts';
+import { PauseDetector } from './read/pause-detector.ts';
+import { ReadBudget } from './read/read-budget.ts';
+import { Replica, type SharedResources } from './replica.ts';
+import { decodeSnapshotFrame } from './snapshot/snapshot-codec.ts';
+import { readStopNote } from './stop-note.ts';
+import { TurnLoop } from './turn-loop.ts';
 
 interface ReplicaHostOptions
   extends Pick<

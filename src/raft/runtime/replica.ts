@@ -24,38 +24,38 @@ import {
   type Role,
   type Term,
   type TransferResult,
-} from '../core/index.js';
-import type { RecoveredGroup, StateEngine, StateMachine } from '../ports.js';
-import { Applier } from './apply/applier.js';
-import { createState, type OpenState } from './apply/open-state.js';
-import { PendingProposals, type ProposalWaiter } from './apply/pending-proposals.js';
-import type { RowCache } from './apply/row-cache.js';
-import { asCorruption, asError } from './context/corruption.js';
-import { type EventLevel, type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.js';
-import type { ReplicaContext } from './context/replica-context.js';
-import { ReplicaLifecycle } from './context/replica-lifecycle.js';
-import { EntryBlocks } from './entry-blocks.js';
-import { FirstCampaign } from './first-campaign.js';
-import { GroupPeers, UNKNOWN_BOUND } from './group-peers.js';
-import { LogWriter } from './log-writer.js';
-import type { ProposalGate } from './proposal-gate.js';
-import { ProposalInbox } from './proposal-inbox.js';
-import { LeaderContact } from './read/leader-contact.js';
-import type { PauseDetector } from './read/pause-detector.js';
-import { PendingReads, type ReadWaiter } from './read/pending-reads.js';
-import { readBarrier } from './read/read-barrier.js';
-import type { ReadBudget } from './read/read-budget.js';
-import { ReadyLoop } from './ready-loop.js';
-import { recoverCore, recoverMeta } from './resume.js';
-import { hasAppliedInTerm, RoleTracker } from './role-tracker.js';
-import { CatchUpReader } from './snapshot/catch-up-reader.js';
-import { CatchUpTracker } from './snapshot/catch-up-tracker.js';
-import { LogCompaction } from './snapshot/log-compaction.js';
-import type { SnapshotFrame } from './snapshot/snapshot-codec.js';
-import { SnapshotInstaller } from './snapshot/snapshot-installer.js';
-import type { SnapshotProgress } from './snapshot/snapshot-sender.js';
-import { SnapshotSenders } from './snapshot/snapshot-senders.js';
-import { StopNoteWriter } from './stop-note.js';
+} from '../core/index.ts';
+import type { RecoveredGroup, StateEngine, StateMachine } from '../ports.ts';
+import { Applier } from './apply/applier.ts';
+import { createState, type OpenState } from './apply/open-state.ts';
+import { PendingProposals, type ProposalWaiter } from './apply/pending-proposals.ts';
+import type { RowCache } from './apply/row-cache.ts';
+import { asCorruption, asError } from './context/corruption.ts';
+import { type EventLevel, type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.ts';
+import type { ReplicaContext } from './context/replica-context.ts';
+import { ReplicaLifecycle } from './context/replica-lifecycle.ts';
+import { EntryBlocks } from './entry-blocks.ts';
+import { FirstCampaign } from './first-campaign.ts';
+import { GroupPeers, UNKNOWN_BOUND } from './group-peers.ts';
+import { LogWriter } from './log-writer.ts';
+import type { ProposalGate } from './proposal-gate.ts';
+import { ProposalInbox } from './proposal-inbox.ts';
+import { LeaderContact } from './read/leader-contact.ts';
+import type { PauseDetector } from './read/pause-detector.ts';
+import { PendingReads, type ReadWaiter } from './read/pending-reads.ts';
+import { readBarrier } from './read/read-barrier.ts';
+import type { ReadBudget } from './read/read-budget.ts';
+import { ReadyLoop } from './ready-loop.ts';
+import { recoverCore, recoverMeta } from './resume.ts';
+import { hasAppliedInTerm, RoleTracker } from './role-tracker.ts';
+import { CatchUpReader } from './snapshot/catch-up-reader.ts';
+import { CatchUpTracker } from './snapshot/catch-up-tracker.ts';
+import { LogCompaction } from './snapshot/log-compaction.ts';
+import type { SnapshotFrame } from './snapshot/snapshot-codec.ts';
+import { SnapshotInstaller } from './snapshot/snapshot-installer.ts';
+import type { SnapshotProgress } from './snapshot/snapshot-sender.ts';
+import { SnapshotSenders } from './snapshot/snapshot-senders.ts';
+import { StopNoteWriter } from './stop-note.ts';
 
 /** Budgets and clocks that exist once per node. */
 export interface SharedResources {

@@ -1,12 +1,12 @@
 /** Rebuilds a replica's core from its recovered log and engine, and checks that the two are consistent. */
 
-import { index, RaftCore, type ReplicaId, term } from '../core/index.js';
-import type { RecoveredGroup, StateEngine } from '../ports.js';
-import { type AppliedMeta, AppliedState } from './apply/applied-state.js';
-import { ReplicaCorruptError } from './context/corruption.js';
-import { type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.js';
-import { isForcedFrom } from './forced-log.js';
-import { holdsSourceState } from './fork-state.js';
+import { index, RaftCore, type ReplicaId, term } from '../core/index.ts';
+import type { RecoveredGroup, StateEngine } from '../ports.ts';
+import { type AppliedMeta, AppliedState } from './apply/applied-state.ts';
+import { ReplicaCorruptError } from './context/corruption.ts';
+import { type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.ts';
+import { isForcedFrom } from './forced-log.ts';
+import { holdsSourceState } from './fork-state.ts';
 
 /**
  * Returns the engine's applied position, from which applying resumes. Entries are applied only when they are durable,

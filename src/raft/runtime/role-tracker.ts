@@ -1,5 +1,5 @@
 /** Detects the changes of a replica's role and leader that its host must learn of. */
-import type { RaftCore, ReplicaId, Role, Term } from '../core/index.js';
+import type { RaftCore, ReplicaId, Role, Term } from '../core/index.ts';
 
 interface RoleStatus {
   readonly role: Role;

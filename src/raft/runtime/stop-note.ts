@@ -2,10 +2,10 @@
  * Keeps a replica stopped across restarts if its files look intact, but another member has shown that they are not to
  * be trusted. After a restart that member may be unreachable, and the replica would vote and serve reads again.
  */
-import { DivergedError, LostEntriesError } from '../core/index.js';
-import type { StateEngines, Timer } from '../ports.js';
-import { ReplicaCorruptError } from './context/corruption.js';
-import type { EventSink, ReplicaEnvironment } from './context/environment.js';
+import { DivergedError, LostEntriesError } from '../core/index.ts';
+import type { StateEngines, Timer } from '../ports.ts';
+import { ReplicaCorruptError } from './context/corruption.ts';
+import type { EventSink, ReplicaEnvironment } from './context/environment.ts';
 
 const CORRUPT = 'corrupt: ';
 const DIVERGED = 'diverged: ';

@@ -1,7 +1,7 @@
 /** Runs one turn for each replica that has work, after pending I/O, and then sends the messages of all of them. */
-import type { Clock } from '../ports.js';
-import type { ReadBudget } from './read/read-budget.js';
-import type { Replica } from './replica.js';
+import type { Clock } from '../ports.ts';
+import type { ReadBudget } from './read/read-budget.ts';
+import type { Replica } from './replica.ts';
 
 export class TurnLoop {
   readonly #clock: Clock;

@@ -1,6 +1,6 @@
 /** Reads node identities and validity from X.509 certificates. */
 import { X509Certificate } from 'node:crypto';
-import type { NodeId } from '../core/index.js';
+import type { NodeId } from '../core/index.ts';
 
 /** No host has a name in this domain, so a CA never issues one for a web server or a client by accident. */
 export const NODE_NAME_SUFFIX = '.node.quorate.internal';

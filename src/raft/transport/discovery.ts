@@ -5,8 +5,8 @@
  * turn until one belongs to a cluster.
  */
 import { isIP, type Socket } from 'node:net';
-import type { DiscoveredNode, Timer } from '../ports.js';
-import { parseAddress } from './address.js';
+import type { DiscoveredNode, Timer } from '../ports.ts';
+import { parseAddress } from './address.ts';
 import {
   checkIdentity,
   decodeHelloResponse,
@@ -15,11 +15,11 @@ import {
   type HandshakeMessage,
   HandshakeReader,
   PROTOCOL_VERSION,
-} from './handshake.js';
-import type { LinkContext, TransportEvent } from './link-context.js';
-import { MalformedFrame } from './malformed-frame.js';
-import { PeerCertificate, tlsProblem } from './peer-tls.js';
-import { dial } from './tcp-sockets.js';
+} from './handshake.ts';
+import type { LinkContext, TransportEvent } from './link-context.ts';
+import { MalformedFrame } from './malformed-frame.ts';
+import { PeerCertificate, tlsProblem } from './peer-tls.ts';
+import { dial } from './tcp-sockets.ts';
 
 export class Discovery {
   /** The node found, or null on a timeout, rejection or protocol error. Never rejects. */
@@ -70,7 +70,7 @@ export class Discovery {
       if (problem !== null) this.#rejected(problem, null);
     });
     socket.once(ready, () => socket.write(encodeHello({ ...this.#context.identity(), target: null })));
-    socket.on('data', (chunk) => this.#onData(socket, reader, chunk));
+    socket.on('data', (chunk: Buffer) => this.#onData(socket, reader, chunk));
     socket.once('close', () => {
       if (socket === this.#socket) this.#end(null);
     });

@@ -12,12 +12,12 @@
  * A node without a cluster id matches any cluster, which is safe because it has no replicas. Once it joins, its
  * connections are rechecked before the next frame (`clusterIdStillMatches`).
  */
-import { crc32c } from '../../crc.js';
-import type { ByteReader } from '../byte-reader.js';
-import type { NodeId } from '../core/index.js';
-import type { PeerRejection, Removal } from '../ports.js';
-import { frameReader, MalformedFrame } from './malformed-frame.js';
-import { decodeDetail, describeRemoval, encodeDetail } from './removal-codec.js';
+import { crc32c } from 'node:zlib';
+import type { ByteReader } from '../byte-reader.ts';
+import type { NodeId } from '../core/index.ts';
+import type { PeerRejection, Removal } from '../ports.ts';
+import { frameReader, MalformedFrame } from './malformed-frame.ts';
+import { decodeDetail, describeRemoval, encodeDetail } from './removal-codec.ts';
 
 /** Nodes of different versions do not connect. Version 1 is that of the releases 0.1.0 and 0.2.0. */
 export const PROTOCOL_VERSION = 2;

@@ -3,8 +3,8 @@
  * sender uses for liveness and snapshot flow control.
  */
 import type { Socket } from 'node:net';
-import type { NodeId } from '../core/index.js';
-import type { Channel, Timer } from '../ports.js';
+import type { NodeId } from '../core/index.ts';
+import type { Channel, Timer } from '../ports.ts';
 import {
   type Admission,
   checkInbound,
@@ -18,12 +18,12 @@ import {
   type Identity,
   PROTOCOL_VERSION,
   type Rejection,
-} from './handshake.js';
-import { type LinkContext, SILENT_TICKS, TICK_MS, type TransportEvent } from './link-context.js';
-import { MalformedFrame } from './malformed-frame.js';
-import { PeerCertificate } from './peer-tls.js';
-import { remoteName } from './tcp-sockets.js';
-import { FrameParser } from './wire-frame.js';
+} from './handshake.ts';
+import { type LinkContext, SILENT_TICKS, TICK_MS, type TransportEvent } from './link-context.ts';
+import { MalformedFrame } from './malformed-frame.ts';
+import { PeerCertificate } from './peer-tls.ts';
+import { remoteName } from './tcp-sockets.ts';
+import { FrameParser } from './wire-frame.ts';
 
 /** Received bytes are acknowledged at this interval, and on every tick. */
 const ACK_EVERY_BYTES = 128 * 1024;
@@ -80,7 +80,7 @@ export class InboundConnection {
     socket.on('error', () => {
       // Handled by the 'close' event that follows.
     });
-    socket.on('data', (chunk) => this.#onData(chunk));
+    socket.on('data', (chunk: Buffer) => this.#onData(chunk));
     // A peer that renews its connection waits for this.
     socket.once('end', () => this.#phase === 'open' && this.#sendCount());
     socket.once('close', () => this.close(null));

@@ -1,11 +1,11 @@
 /** The limits, counters, events and write buffer shared by all connections of a transport. */
 import type { Socket } from 'node:net';
-import type { NodeId } from '../core/index.js';
-import type { Clock, PeerEvent, Random } from '../ports.js';
-import type { Identity } from './handshake.js';
-import type { PeerTls } from './peer-tls.js';
-import type { QueueLimits } from './send-queue.js';
-import { FRAGMENT_BYTES } from './wire-frame.js';
+import type { NodeId } from '../core/index.ts';
+import type { Clock, PeerEvent, Random } from '../ports.ts';
+import type { Identity } from './handshake.ts';
+import type { PeerTls } from './peer-tls.ts';
+import type { QueueLimits } from './send-queue.ts';
+import { FRAGMENT_BYTES } from './wire-frame.ts';
 
 export interface TransportLimits {
   /** Bigger frames are neither sent nor accepted. */

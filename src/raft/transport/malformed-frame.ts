@@ -1,4 +1,4 @@
-import { ByteReader } from '../byte-reader.js';
+import { ByteReader } from '../byte-reader.ts';
 
 /** Thrown by decoders on invalid input. The transport closes the connection that carried it. */
 export class MalformedFrame extends Error {

@@ -25,7 +25,7 @@
  * Checksums are added by wire-frame.ts.
  */
 
-import type { ByteReader } from '../byte-reader.js';
+import type { ByteReader } from '../byte-reader.ts';
 import {
   type Entry,
   EntryKind,
@@ -35,8 +35,8 @@ import {
   MessageType,
   NO_ENTRIES,
   type Term,
-} from '../core/index.js';
-import { frameReader, MalformedFrame } from './malformed-frame.js';
+} from '../core/index.ts';
+import { frameReader, MalformedFrame } from './malformed-frame.ts';
 
 const MESSAGE_FORMAT_VERSION = 1;
 

@@ -10,9 +10,9 @@
  * without losing frames: it half-closes, waits until all bytes are acknowledged and redials, queueing frames meanwhile.
  */
 import { isIP, type Socket } from 'node:net';
-import type { NodeId } from '../core/index.js';
-import { Channel, type DiscoveredNode, type PeerAddress, type PeerEvent, type Timer } from '../ports.js';
-import { parseAddress } from './address.js';
+import type { NodeId } from '../core/index.ts';
+import { Channel, type DiscoveredNode, type PeerAddress, type PeerEvent, type Timer } from '../ports.ts';
+import { parseAddress } from './address.ts';
 import {
   checkIdentity,
   checkTarget,
@@ -26,12 +26,12 @@ import {
   PROTOCOL_VERSION,
   type Rejection,
   rejectedEvent,
-} from './handshake.js';
-import { type LinkContext, SILENT_TICKS, TICK_MS } from './link-context.js';
-import { MalformedFrame } from './malformed-frame.js';
-import { PeerCertificate, type PeerTls, tlsProblem } from './peer-tls.js';
-import { SendQueue } from './send-queue.js';
-import { dial } from './tcp-sockets.js';
+} from './handshake.ts';
+import { type LinkContext, SILENT_TICKS, TICK_MS } from './link-context.ts';
+import { MalformedFrame } from './malformed-frame.ts';
+import { PeerCertificate, type PeerTls, tlsProblem } from './peer-tls.ts';
+import { SendQueue } from './send-queue.ts';
+import { dial } from './tcp-sockets.ts';
 
 /** A connection that lasted this long is redialled immediately. */
 const STABLE_AFTER_MS = 1000;
@@ -220,7 +220,7 @@ export class PeerLink {
       if (problem !== null) this.#emitOnce(problem, { kind: 'rejected', reason: problem });
     });
     socket.once(ready, () => this.#sendHello(socket));
-    socket.on('data', (chunk) => this.#onData(socket, reader, chunk));
+    socket.on('data', (chunk: Buffer) => this.#onData(socket, reader, chunk));
     socket.on('drain', this.#onDrain);
     socket.once('end', () => socket.destroy());
     socket.once('close', () => {

@@ -2,8 +2,8 @@
 import { X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { createSecureContext, type SecureContext, type SecureContextOptions, TLSSocket } from 'node:tls';
-import type { NodeId } from '../core/index.js';
-import { NODE_NAME_SUFFIX, namesNode, parseCertificates, trustedUntilMs } from './certificates.js';
+import type { NodeId } from '../core/index.ts';
+import { NODE_NAME_SUFFIX, namesNode, parseCertificates, trustedUntilMs } from './certificates.ts';
 
 /** PEM text. Both sides verify the other's certificate against `ca`. */
 export interface TransportTls {

@@ -6,8 +6,8 @@
  * A node acts on a removal irreversibly. An unknown code or an invalid argument therefore decodes as no removal, and the
  * node only logs the rejection and dials again.
  */
-import type { NodeId } from '../core/index.js';
-import type { Removal } from '../ports.js';
+import type { NodeId } from '../core/index.ts';
+import type { Removal } from '../ports.ts';
 
 const TEXTS: Record<Removal['code'], string> = {
   removed: 'was removed from this cluster; a joining node needs a new id and an empty data_dir',

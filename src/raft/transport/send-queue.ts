@@ -3,8 +3,8 @@
  * Snapshot is sent when both are empty and its window allows, but gets at least one fragment per `SNAPSHOT_SHARE_BYTES`
  * of other traffic so that it cannot starve.
  */
-import { Channel } from '../ports.js';
-import { FRAGMENT_BYTES, FRAGMENT_HEADER_BYTES, FRAGMENT_PAYLOAD_BYTES, writeFragment } from './wire-frame.js';
+import { Channel } from '../ports.ts';
+import { FRAGMENT_BYTES, FRAGMENT_HEADER_BYTES, FRAGMENT_PAYLOAD_BYTES, writeFragment } from './wire-frame.ts';
 
 export const SNAPSHOT_SHARE_BYTES = 1024 * 1024;
 

@@ -2,10 +2,10 @@
 import { lookup as lookUp } from 'node:dns';
 import { createServer, connect as dialTcp, type LookupFunction, type Server, type Socket } from 'node:net';
 import { connect as dialTls, Server as TlsServer } from 'node:tls';
-import { tcpSocketOf } from '../../node-internals.js';
-import type { HostPort } from './address.js';
-import type { LinkContext } from './link-context.js';
-import { type PeerTls, tlsProblem } from './peer-tls.js';
+import { tcpSocketOf } from '../../node-internals.ts';
+import type { HostPort } from './address.ts';
+import type { LinkContext } from './link-context.ts';
+import { type PeerTls, tlsProblem } from './peer-tls.ts';
 
 type LookupCallback = Parameters<LookupFunction>[2];
 interface LookupWaiter {

@@ -3,13 +3,13 @@
  * connections that it dialled, so simultaneous dials need no tie-breaking.
  */
 
-import type { NodeId } from '../core/index.js';
-import { every } from '../periodic.js';
-import type { Channel, Clock, DiscoveredNode, PeerAddress, PeerEvent, Random, Timer, Transport } from '../ports.js';
-import type { HostPort } from './address.js';
-import { Discovery } from './discovery.js';
-import type { Admission, Identity } from './handshake.js';
-import { InboundConnection, type InboundOwner } from './inbound-connection.js';
+import type { NodeId } from '../core/index.ts';
+import { every } from '../periodic.ts';
+import type { Channel, Clock, DiscoveredNode, PeerAddress, PeerEvent, Random, Timer, Transport } from '../ports.ts';
+import type { HostPort } from './address.ts';
+import { Discovery } from './discovery.ts';
+import type { Admission, Identity } from './handshake.ts';
+import { InboundConnection, type InboundOwner } from './inbound-connection.ts';
 import {
   DEFAULT_LIMITS,
   type LinkContext,
@@ -18,11 +18,11 @@ import {
   type TransportEvent,
   type TransportLimits,
   type TransportStats,
-} from './link-context.js';
-import { PeerLink } from './peer-link.js';
-import { parsePeerTls, type TransportTls } from './peer-tls.js';
-import { type Listener, listen } from './tcp-sockets.js';
-import { CHANNELS } from './wire-frame.js';
+} from './link-context.ts';
+import { PeerLink } from './peer-link.ts';
+import { parsePeerTls, type TransportTls } from './peer-tls.ts';
+import { type Listener, listen } from './tcp-sockets.ts';
+import { CHANNELS } from './wire-frame.ts';
 
 /** How long a start waits for a connection to one of `ownAddresses`, whose host may be gone. */
 const OWN_CONNECT_MS = 300;

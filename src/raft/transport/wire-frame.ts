@@ -8,9 +8,9 @@
  * Frames of one channel do not interleave. TCP's checksum misses about one in 2^16 corrupt segments; CRC32C costs about
  * 80 µs per MiB.
  */
-import { crc32c } from '../../crc.js';
-import type { Channel } from '../ports.js';
-import { MalformedFrame } from './malformed-frame.js';
+import { crc32c } from 'node:zlib';
+import type { Channel } from '../ports.ts';
+import { MalformedFrame } from './malformed-frame.ts';
 
 export const FRAGMENT_HEADER_BYTES = 12;
 /** Maximum fragment size, including the header. */

@@ -5,11 +5,11 @@
  * exceeds that share by more than `limit`. Shards without slots are ignored: a reshard is creating or retiring them.
  */
 
-import type { GroupId } from '../../raft/index.js';
-import { groupMoves, type SlotMove } from '../model/plan.js';
-import { eachSlot, SLOT_COUNT, type SlotRanges } from '../model/slot-ranges.js';
-import { isOverloaded, RESOURCES, type Resource, type ShardShares, type SlotShares } from './overload.js';
-import { rebalance } from './rebalance-planner.js';
+import type { GroupId } from '../../raft/index.ts';
+import { groupMoves, type SlotMove } from '../model/plan.ts';
+import { eachSlot, SLOT_COUNT, type SlotRanges } from '../model/slot-ranges.ts';
+import { isOverloaded, RESOURCES, type Resource, type ShardShares, type SlotShares } from './overload.ts';
+import { rebalance } from './rebalance-planner.ts';
 
 /** A resource is ignored while its cluster-wide total is below these minimums. */
 export const MIN_LOAD_PER_S = 50;

@@ -2,11 +2,11 @@
  * Tracks the shards that exceed `autoSplitBytes` and prepares their splits in turn. `BalanceDriver` supplies
  * the measurements and decides when a plan may start.
  */
-import type { Clock, EventSink, GroupId } from '../../raft/index.js';
-import type { Obstacle } from '../leader-scope.js';
-import { nextShardId, type ShardEntry, type ShardMap, shardName } from '../model/shard-map.js';
-import { checkSize } from '../planner/oversized.js';
-import type { ReshardSpec } from '../planner/reshard-spec.js';
+import type { Clock, EventSink, GroupId } from '../../raft/index.ts';
+import type { Obstacle } from '../leader-scope.ts';
+import { nextShardId, type ShardEntry, type ShardMap, shardName } from '../model/shard-map.ts';
+import { checkSize } from '../planner/oversized.ts';
+import type { ReshardSpec } from '../planner/reshard-spec.ts';
 
 /** Per check, because each attempt collects the statistics of all shards. */
 const MAX_ATTEMPTS = 2;

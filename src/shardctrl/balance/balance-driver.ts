@@ -7,17 +7,17 @@
  * shards involved must have all their members, be able to commit, and have the disk space.
  */
 
-import type { GroupId, NodeId, Timer } from '../../raft/index.js';
-import type { Obstacle } from '../leader-scope.js';
-import { awaitsNode, lostAfter } from '../membership/member-repair.js';
-import type { PlanState, SlotMove } from '../model/plan.js';
-import { AUTO_BALANCE_COOLDOWN_MS, type BalanceSettings } from '../model/settings.js';
-import { groupOf, nodesOf, type ShardMap, shardName } from '../model/shard-map.js';
-import { type ShardPort, ShardUnavailable } from '../model/shard-port.js';
-import type { ControllerCommand } from '../state/commands/registry.js';
-import type { ControllerProposalOutcome, ControllerView } from '../state/driver-ports.js';
-import { type Assessment, assessBalance, isAnyOverloaded, type SlotUsage } from './assessment.js';
-import { AutoSplitter, type AutoSplitterOptions } from './auto-splitter.js';
+import type { GroupId, NodeId, Timer } from '../../raft/index.ts';
+import type { Obstacle } from '../leader-scope.ts';
+import { awaitsNode, lostAfter } from '../membership/member-repair.ts';
+import type { PlanState, SlotMove } from '../model/plan.ts';
+import { AUTO_BALANCE_COOLDOWN_MS, type BalanceSettings } from '../model/settings.ts';
+import { groupOf, nodesOf, type ShardMap, shardName } from '../model/shard-map.ts';
+import { type ShardPort, ShardUnavailable } from '../model/shard-port.ts';
+import type { ControllerCommand } from '../state/commands/registry.ts';
+import type { ControllerProposalOutcome, ControllerView } from '../state/driver-ports.ts';
+import { type Assessment, assessBalance, isAnyOverloaded, type SlotUsage } from './assessment.ts';
+import { AutoSplitter, type AutoSplitterOptions } from './auto-splitter.ts';
 
 export interface LoadMeasurement extends SlotUsage {
   /** Shards that did not report. */

@@ -1,6 +1,6 @@
 /** Defines when a shard is overloaded. */
 
-import type { GroupId } from '../../raft/index.js';
+import type { GroupId } from '../../raft/index.ts';
 
 /** Requests per second, or bytes stored. */
 export type Resource = 'load' | 'bytes';

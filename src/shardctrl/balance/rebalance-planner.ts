@@ -3,8 +3,8 @@
  * resource, so the same load never triggers a second plan.
  */
 
-import type { GroupId } from '../../raft/index.js';
-import { EPSILON, isOverloaded, RESOURCES, type Resource, type ShardShares, type SlotShares } from './overload.js';
+import type { GroupId } from '../../raft/index.ts';
+import { EPSILON, isOverloaded, RESOURCES, type Resource, type ShardShares, type SlotShares } from './overload.ts';
 
 /** Sources are relieved, and destinations filled, to this fraction of the limit. The margin prevents flapping. */
 const TARGET_FRACTION = 1 / 3;

@@ -4,18 +4,18 @@
  * target members have no quorum.
  */
 
-import type { GroupId, NodeId, ReplicaId } from '../../raft/index.js';
-import { FOREVER, type LeaderScope, type StallListener } from '../leader-scope.js';
+import type { GroupId, NodeId, ReplicaId } from '../../raft/index.ts';
+import { FOREVER, type LeaderScope, type StallListener } from '../leader-scope.ts';
 import {
   addedMembers,
   type MemberChange,
   type MemberStep,
   type Membership,
   nextMemberStep,
-} from '../model/member-change.js';
-import { CONTROLLER_GROUP, isReplacing, type ShardMember } from '../model/shard-map.js';
-import { LearnerMonitor } from './learner-monitor.js';
-import { currentChange, type MemberDriverOptions, nodeList, sendStep } from './member-context.js';
+} from '../model/member-change.ts';
+import { CONTROLLER_GROUP, isReplacing, type ShardMember } from '../model/shard-map.ts';
+import { LearnerMonitor } from './learner-monitor.ts';
+import { currentChange, type MemberDriverOptions, nodeList, sendStep } from './member-context.ts';
 
 /** Leadership transfers attempted to one node before trying another. */
 const MAX_TRANSFERS = 3;

@@ -1,7 +1,7 @@
 /** Predicts whether the nodes have the resources for a drain, a plan or the loss of a node, and says what is missing. */
-import type { GroupId, NodeId } from '../../raft/index.js';
-import { checkDrain } from '../model/drain-check.js';
-import { pendingResizes } from '../model/plan.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import { checkDrain } from '../model/drain-check.ts';
+import { pendingResizes } from '../model/plan.ts';
 import {
   activeNodes,
   CONTROLLER_GROUP,
@@ -14,19 +14,19 @@ import {
   nextShardId,
   nodesOf,
   type ShardMap,
-} from '../model/shard-map.js';
-import { countSlots, NO_SLOTS } from '../model/slot-ranges.js';
-import { SlotSizes } from '../model/slot-stats.js';
-import { leastCrowded } from '../planner/failure-domains.js';
-import { drainViewOf, eligibleNodes, replicaCounts } from '../planner/placement.js';
-import { type DraftResult, draftBalance, draftMove, draftReshard, type PlanDraft } from '../planner/plan-draft.js';
-import type { ReshardSpec } from '../planner/reshard-spec.js';
-import { initialShard } from '../planner/split-planner.js';
-import { draftUndo, undoObstacle } from '../planner/undo-planner.js';
-import { type ControllerCommand, controllerCommandSchema } from '../state/commands/registry.js';
-import type { ControllerStateMachine } from '../state/controller-state-machine.js';
-import { desiredSize } from './growth.js';
-import { type Capacity, Headroom } from './headroom.js';
+} from '../model/shard-map.ts';
+import { countSlots, NO_SLOTS } from '../model/slot-ranges.ts';
+import { SlotSizes } from '../model/slot-stats.ts';
+import { leastCrowded } from '../planner/failure-domains.ts';
+import { drainViewOf, eligibleNodes, replicaCounts } from '../planner/placement.ts';
+import { type DraftResult, draftBalance, draftMove, draftReshard, type PlanDraft } from '../planner/plan-draft.ts';
+import type { ReshardSpec } from '../planner/reshard-spec.ts';
+import { initialShard } from '../planner/split-planner.ts';
+import { draftUndo, undoObstacle } from '../planner/undo-planner.ts';
+import { type ControllerCommand, controllerCommandSchema } from '../state/commands/registry.ts';
+import type { ControllerStateMachine } from '../state/controller-state-machine.ts';
+import { desiredSize } from './growth.ts';
+import { type Capacity, Headroom } from './headroom.ts';
 
 export interface DemandView {
   readonly map: ShardMap;

@@ -3,9 +3,9 @@
  * late and returns leadership to preferred leaders, making at most one correction per round.
  */
 
-import type { GroupId, ReplicaId } from '../../raft/index.js';
-import type { LeaderScope } from '../leader-scope.js';
-import { type Membership, nextMemberStep } from '../model/member-change.js';
+import type { GroupId, ReplicaId } from '../../raft/index.ts';
+import type { LeaderScope } from '../leader-scope.ts';
+import { type Membership, nextMemberStep } from '../model/member-change.ts';
 import {
   CONTROLLER_GROUP,
   groupName,
@@ -14,11 +14,11 @@ import {
   nodesOf,
   type ShardMap,
   type ShardMember,
-} from '../model/shard-map.js';
-import { currentChange, type MemberDriverOptions, nodeList, proposeChange, sendStep } from './member-context.js';
-import { isQuiescent, type RepairView } from './member-repair.js';
-import { MembershipPoller } from './membership-poller.js';
-import { nextLeaderChange } from './spreading.js';
+} from '../model/shard-map.ts';
+import { currentChange, type MemberDriverOptions, nodeList, proposeChange, sendStep } from './member-context.ts';
+import { isQuiescent, type RepairView } from './member-repair.ts';
+import { MembershipPoller } from './membership-poller.ts';
+import { nextLeaderChange } from './spreading.ts';
 
 const MAX_TRANSFER_BACKOFF_MS = 30 * 60_000;
 /** The transfer backoff is reset if the preferred leader still leads after this long. */

@@ -3,8 +3,8 @@
  * See "Growth" in docs/design/controller.md.
  */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import { REPLICAS_DEFAULT } from '../model/limits.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import { REPLICAS_DEFAULT } from '../model/limits.ts';
 import {
   CONTROLLER_GROUP,
   controllerSize,
@@ -13,7 +13,7 @@ import {
   type NodeEntry,
   nodesOf,
   type ShardMap,
-} from '../model/shard-map.js';
+} from '../model/shard-map.ts';
 import {
   chooseMembers,
   entriesOf,
@@ -22,8 +22,8 @@ import {
   NO_TOLERANCE,
   toleranceOn,
   tolerates,
-} from '../planner/failure-domains.js';
-import { eligibleNodes } from '../planner/placement.js';
+} from '../planner/failure-domains.ts';
+import { eligibleNodes } from '../planner/placement.ts';
 
 const NO_LOAD: ReadonlyMap<NodeId, number> = new Map();
 

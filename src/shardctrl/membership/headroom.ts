@@ -3,8 +3,8 @@
  * here first. Otherwise the repair of one node could fill the disks of all others, and stop every write.
  */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import { CONTROLLER_GROUP, groupsOf, isFormed, isMember, type ShardMap } from '../model/shard-map.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import { CONTROLLER_GROUP, groupsOf, isFormed, isMember, type ShardMap } from '../model/shard-map.ts';
 
 /** Placement leaves every node the space for its data to grow by this share before it reaches the write limit. */
 const GROWTH_MARGIN = 0.1;

@@ -4,9 +4,9 @@
  * and a second adds the new one.
  */
 
-import type { GroupId, NodeId, ReplicaId } from '../../raft/index.js';
-import type { LeaderScope } from '../leader-scope.js';
-import type { MemberProposal } from '../model/member-change.js';
+import type { GroupId, NodeId, ReplicaId } from '../../raft/index.ts';
+import type { LeaderScope } from '../leader-scope.ts';
+import type { MemberProposal } from '../model/member-change.ts';
 import {
   activeNodes,
   groupName,
@@ -18,12 +18,12 @@ import {
   nodesOf,
   rebuildsOf,
   type ShardMap,
-} from '../model/shard-map.js';
-import { desiredSize } from './growth.js';
-import type { CorruptReplica, MemberDriverOptions } from './member-context.js';
-import { placeReplica, type RepairView } from './member-repair.js';
-import type { SpaceBackoff } from './space-backoff.js';
-import { checkSurvivors } from './surviving-majority.js';
+} from '../model/shard-map.ts';
+import { desiredSize } from './growth.ts';
+import type { CorruptReplica, MemberDriverOptions } from './member-context.ts';
+import { placeReplica, type RepairView } from './member-repair.ts';
+import type { SpaceBackoff } from './space-backoff.ts';
+import { checkSurvivors } from './surviving-majority.ts';
 
 interface Removal {
   readonly group: GroupId;

@@ -3,7 +3,7 @@
  * time, because a large snapshot over a slow link may take arbitrarily long.
  */
 
-import type { LearnerProgress } from '../model/member-change.js';
+import type { LearnerProgress } from '../model/member-change.ts';
 
 /** Longer gaps between reports, for example while the group has no leader, do not count against the learner. */
 const MAX_REPORT_GAP_MS = 2_000;

@@ -1,10 +1,10 @@
 /** The dependencies and operations shared by the tasks of the member driver. */
 
-import type { GroupId, NodeId, ReplicaId } from '../../raft/index.js';
-import type { DriverOptions, LeaderScope } from '../leader-scope.js';
-import type { MemberChange, MemberProposal, MemberStep, Membership } from '../model/member-change.js';
-import { groupName, groupOf, type ShardMap, type ShardMember } from '../model/shard-map.js';
-import type { Capacity } from './headroom.js';
+import type { GroupId, NodeId, ReplicaId } from '../../raft/index.ts';
+import type { DriverOptions, LeaderScope } from '../leader-scope.ts';
+import type { MemberChange, MemberProposal, MemberStep, Membership } from '../model/member-change.ts';
+import { groupName, groupOf, type ShardMap, type ShardMember } from '../model/shard-map.ts';
+import type { Capacity } from './headroom.ts';
 
 export interface CorruptReplica {
   readonly group: GroupId;

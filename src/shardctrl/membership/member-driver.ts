@@ -3,9 +3,9 @@
  * and rebuilds, and removes drained nodes. Only timeouts and backoffs are kept in memory; a new leader restarts them.
  */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import { LeaderScope, type Obstacle } from '../leader-scope.js';
-import type { MemberChange } from '../model/member-change.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import { LeaderScope, type Obstacle } from '../leader-scope.ts';
+import type { MemberChange } from '../model/member-change.ts';
 import {
   CONTROLLER_GROUP,
   fanOutIntervalMs,
@@ -13,19 +13,19 @@ import {
   groupsOf,
   rebuildsOf,
   type ShardMap,
-} from '../model/shard-map.js';
-import { type ChangeFailure, ChangeRun } from './change-run.js';
-import { GroupChecker } from './group-checker.js';
-import type { Capacity } from './headroom.js';
-import { InPlaceRebuilder } from './in-place-rebuilder.js';
-import { type MemberDriverOptions, proposeChange } from './member-context.js';
-import { drainedNodes, firstAllowed, type NextChange, nextRepair } from './member-repair.js';
-import { mapAfter, moveLimits } from './move-limits.js';
-import { NodeReplacer } from './node-replacer.js';
-import { ObstacleTracker } from './obstacles.js';
-import { nextRebuild, type RebuildView, rebuildView } from './rebuild.js';
-import { nextPlannedResize } from './resizing.js';
-import { SpaceBackoff } from './space-backoff.js';
+} from '../model/shard-map.ts';
+import { type ChangeFailure, ChangeRun } from './change-run.ts';
+import { GroupChecker } from './group-checker.ts';
+import type { Capacity } from './headroom.ts';
+import { InPlaceRebuilder } from './in-place-rebuilder.ts';
+import { type MemberDriverOptions, proposeChange } from './member-context.ts';
+import { drainedNodes, firstAllowed, type NextChange, nextRepair } from './member-repair.ts';
+import { mapAfter, moveLimits } from './move-limits.ts';
+import { NodeReplacer } from './node-replacer.ts';
+import { ObstacleTracker } from './obstacles.ts';
+import { nextRebuild, type RebuildView, rebuildView } from './rebuild.ts';
+import { nextPlannedResize } from './resizing.ts';
+import { SpaceBackoff } from './space-backoff.ts';
 
 /** How often the nodes' resources are measured while nothing changes, for warnings and for changes that wait for space. */
 const MEASURE_INTERVAL_MS = 5_000;

@@ -3,9 +3,9 @@
  * their desired size, and spread replicas over hosts, zones and nodes.
  */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import { REPLICAS_DEFAULT } from '../model/limits.js';
-import { drainCause, type MemberProposal } from '../model/member-change.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import { REPLICAS_DEFAULT } from '../model/limits.ts';
+import { drainCause, type MemberProposal } from '../model/member-change.ts';
 import {
   activeNodes,
   CONTROLLER_GROUP,
@@ -18,12 +18,12 @@ import {
   type NodeEntry,
   nodesOf,
   type ShardMap,
-} from '../model/shard-map.js';
-import { crowding, entriesOf, leastCrowded, toleranceOn, tolerates } from '../planner/failure-domains.js';
-import { eligibleNodes, replicaCounts } from '../planner/placement.js';
-import { desiredSize, nextGrowth } from './growth.js';
-import { type MoveLimits, NO_LIMITS } from './move-limits.js';
-import { canTake, nextSpreadMove, type PlacementView } from './spreading.js';
+} from '../model/shard-map.ts';
+import { crowding, entriesOf, leastCrowded, toleranceOn, tolerates } from '../planner/failure-domains.ts';
+import { eligibleNodes, replicaCounts } from '../planner/placement.ts';
+import { desiredSize, nextGrowth } from './growth.ts';
+import { type MoveLimits, NO_LIMITS } from './move-limits.ts';
+import { canTake, nextSpreadMove, type PlacementView } from './spreading.ts';
 
 /** A node that has been down for this long is not just restarting. */
 const LOST_AFTER_MS = 60_000;

@@ -4,9 +4,9 @@
  * unexpected mismatch makes them due at once.
  */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import type { Membership } from '../model/member-change.js';
-import { CONTROLLER_GROUP, type GroupMembers, groupsOf, nodesOf, type ShardMap } from '../model/shard-map.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import type { Membership } from '../model/member-change.ts';
+import { CONTROLLER_GROUP, type GroupMembers, groupsOf, nodesOf, type ShardMap } from '../model/shard-map.ts';
 
 /** Matching groups polled per round; raised if needed so that each is polled within `MAX_ROUNDS` rounds. */
 const MIN_POLLS = 6;

@@ -4,10 +4,10 @@
  * controller is exempt, because its snapshot is small.
  */
 
-import type { NodeId } from '../../raft/index.js';
-import type { DriverSettings } from '../model/driver-settings.js';
-import { addedMembers, type MemberChange, type MemberProposal } from '../model/member-change.js';
-import { CONTROLLER_GROUP, type GroupMembers, groupOf, nodesOf, type ShardMap } from '../model/shard-map.js';
+import type { NodeId } from '../../raft/index.ts';
+import type { DriverSettings } from '../model/driver-settings.ts';
+import { addedMembers, type MemberChange, type MemberProposal } from '../model/member-change.ts';
+import { CONTROLLER_GROUP, type GroupMembers, groupOf, nodesOf, type ShardMap } from '../model/shard-map.ts';
 
 export interface MoveLimits {
   /** True if the node may start to receive a replica. */

@@ -1,10 +1,10 @@
 /** Starts automatic node replacements, and ends replacements by admitting a new incarnation or the returning one. */
 
-import type { NodeId } from '../../raft/index.js';
-import type { LeaderScope } from '../leader-scope.js';
-import { hasAnyReplica, isNewIncarnation, isReplacing, type NodeEntry, type ShardMap } from '../model/shard-map.js';
-import type { MemberDriverOptions } from './member-context.js';
-import { checkReplaceable } from './surviving-majority.js';
+import type { NodeId } from '../../raft/index.ts';
+import type { LeaderScope } from '../leader-scope.ts';
+import { hasAnyReplica, isNewIncarnation, isReplacing, type NodeEntry, type ShardMap } from '../model/shard-map.ts';
+import type { MemberDriverOptions } from './member-context.ts';
+import { checkReplaceable } from './surviving-majority.ts';
 
 /** Longer than a node that has just stopped can still appear healthy. */
 const RETURNED_AFTER_MS = 6_000;

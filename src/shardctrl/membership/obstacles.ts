@@ -1,8 +1,8 @@
 /** Explains why membership changes that are due cannot start, and warns of a node whose loss could not be repaired. */
 
-import type { EventSink, GroupId, NodeId } from '../../raft/index.js';
-import type { Obstacle } from '../leader-scope.js';
-import { isMoved, type PlanState, pendingResizes, shardsAwaitingSplit } from '../model/plan.js';
+import type { EventSink, GroupId, NodeId } from '../../raft/index.ts';
+import type { Obstacle } from '../leader-scope.ts';
+import { isMoved, type PlanState, pendingResizes, shardsAwaitingSplit } from '../model/plan.ts';
 import {
   CONTROLLER_GROUP,
   groupName,
@@ -12,14 +12,14 @@ import {
   hasReplicaOn,
   isMember,
   nodesOf,
-} from '../model/shard-map.js';
-import { addMissingReplicas, shortageWithout } from './demand.js';
-import { type Capacity, Headroom } from './headroom.js';
-import { growthOf } from './member-repair.js';
-import { NO_LIMITS } from './move-limits.js';
-import { lostReplicas, type RebuildView } from './rebuild.js';
-import { resizeTarget } from './resizing.js';
-import { colocationMoves, nextSpreadMove } from './spreading.js';
+} from '../model/shard-map.ts';
+import { addMissingReplicas, shortageWithout } from './demand.ts';
+import { type Capacity, Headroom } from './headroom.ts';
+import { growthOf } from './member-repair.ts';
+import { NO_LIMITS } from './move-limits.ts';
+import { lostReplicas, type RebuildView } from './rebuild.ts';
+import { resizeTarget } from './resizing.ts';
+import { colocationMoves, nextSpreadMove } from './spreading.ts';
 
 /** Each check of a node's loss places all of its replicas, so the nodes of a large cluster take turns. */
 const MAX_LOSS_CHECKS = 8;

@@ -6,10 +6,10 @@
  * towards the quorum.
  */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import { addedMembers, type MemberChange, type MemberProposal } from '../model/member-change.js';
-import type { PlanState } from '../model/plan.js';
-import type { ClusterSettings } from '../model/settings.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import { addedMembers, type MemberChange, type MemberProposal } from '../model/member-change.ts';
+import type { PlanState } from '../model/plan.ts';
+import type { ClusterSettings } from '../model/settings.ts';
 import {
   type GroupMembers,
   groupOf,
@@ -18,8 +18,8 @@ import {
   isFormed,
   nodesOf,
   type ShardMap,
-} from '../model/shard-map.js';
-import { type Capacity, Headroom } from './headroom.js';
+} from '../model/shard-map.ts';
+import { type Capacity, Headroom } from './headroom.ts';
 import {
   firstAllowed,
   lostAfter,
@@ -27,7 +27,7 @@ import {
   type NextChange,
   placeReplica,
   type RepairView,
-} from './member-repair.js';
+} from './member-repair.ts';
 
 export interface RebuildView extends RepairView {
   /** Membership changes in flight. */

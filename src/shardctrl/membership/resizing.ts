@@ -1,15 +1,15 @@
 /** Chooses the next membership change of a plan that changes the number of replicas or relocates new shards. */
 
-import type { NodeId } from '../../raft/index.js';
-import type { MemberProposal } from '../model/member-change.js';
-import { type PlanState, pendingResizes, type ShardResize, shardsAwaitingSplit } from '../model/plan.js';
-import { groupOf, hasMajority, isMember, nodesOf } from '../model/shard-map.js';
-import { entriesOf, lowestOf, toleranceOn, tolerates } from '../planner/failure-domains.js';
-import { eligibleNodes } from '../planner/placement.js';
-import { resizedMembers } from '../planner/resize-planner.js';
-import { toleranceToKeep } from './growth.js';
-import { firstAllowed, type NextChange, type RepairView } from './member-repair.js';
-import { canTake } from './spreading.js';
+import type { NodeId } from '../../raft/index.ts';
+import type { MemberProposal } from '../model/member-change.ts';
+import { type PlanState, pendingResizes, type ShardResize, shardsAwaitingSplit } from '../model/plan.ts';
+import { groupOf, hasMajority, isMember, nodesOf } from '../model/shard-map.ts';
+import { entriesOf, lowestOf, toleranceOn, tolerates } from '../planner/failure-domains.ts';
+import { eligibleNodes } from '../planner/placement.ts';
+import { resizedMembers } from '../planner/resize-planner.ts';
+import { toleranceToKeep } from './growth.ts';
+import { firstAllowed, type NextChange, type RepairView } from './member-repair.ts';
+import { canTake } from './spreading.ts';
 
 export const nextPlannedResize = (view: RepairView, plan: PlanState | null): NextChange =>
   plan?.status === 'running' && plan.ending === null ? firstAllowed(view, plannedResizes(view, plan)) : null;

@@ -2,7 +2,7 @@
  * Delays the return of a replica to a node that had no disk space for it. The size of a shard is only an estimate, and
  * its log needs space too, so without growing delays a node could lose and receive the same replica forever.
  */
-import type { Clock, GroupId, NodeId } from '../../raft/index.js';
+import type { Clock, GroupId, NodeId } from '../../raft/index.ts';
 
 const RECHECK_MS = 2_000;
 /** The delay after the second failure. It doubles with each further one. */

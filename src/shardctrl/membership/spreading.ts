@@ -1,8 +1,8 @@
 /** Chooses the changes that spread replicas over hosts, zones and nodes, and preferred leaders over nodes. */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import { MAX_REPLICAS } from '../model/limits.js';
-import type { MemberProposal } from '../model/member-change.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import { MAX_REPLICAS } from '../model/limits.ts';
+import type { MemberProposal } from '../model/member-change.ts';
 import {
   activeNodes,
   CONTROLLER_GROUP,
@@ -14,7 +14,7 @@ import {
   preferredLeaderCounts,
   type ShardEntry,
   type ShardMap,
-} from '../model/shard-map.js';
+} from '../model/shard-map.ts';
 import {
   crowding,
   DOMAIN_LABELS,
@@ -24,10 +24,10 @@ import {
   lowestOf,
   toleranceOn,
   tolerates,
-} from '../planner/failure-domains.js';
-import { eligibleNodes, replicaCounts, toleranceOfGroup } from '../planner/placement.js';
-import type { Headroom } from './headroom.js';
-import type { MoveLimits } from './move-limits.js';
+} from '../planner/failure-domains.ts';
+import { eligibleNodes, replicaCounts, toleranceOfGroup } from '../planner/placement.ts';
+import type { Headroom } from './headroom.ts';
+import type { MoveLimits } from './move-limits.ts';
 
 /** The inputs for choosing the node of a replica. */
 export interface PlacementView {

@@ -3,8 +3,8 @@
  * `nodes ok-to-stop` share these pure functions. See docs/design/stopping.md.
  */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import type { MemberChange } from '../model/member-change.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import type { MemberChange } from '../model/member-change.ts';
 import {
   CONTROLLER_GROUP,
   groupName,
@@ -13,13 +13,13 @@ import {
   isFormed,
   nodesOf,
   type ShardMap,
-} from '../model/shard-map.js';
-import { eligibleNodes } from '../planner/placement.js';
-import type { ControllerCommand } from '../state/commands/registry.js';
-import type { Headroom } from './headroom.js';
-import { placeReplica } from './member-repair.js';
-import type { MoveLimits } from './move-limits.js';
-import { hasConnectedMajority, type Linked, missingLinks } from './tolerance.js';
+} from '../model/shard-map.ts';
+import { eligibleNodes } from '../planner/placement.ts';
+import type { ControllerCommand } from '../state/commands/registry.ts';
+import type { Headroom } from './headroom.ts';
+import { placeReplica } from './member-repair.ts';
+import type { MoveLimits } from './move-limits.ts';
+import { hasConnectedMajority, type Linked, missingLinks } from './tolerance.ts';
 
 /** Why a member does not count towards a majority. */
 export type MemberFault = 'unreachable' | 'stopping' | 'degraded' | 'catching up' | 'not in contact with the leader';

@@ -1,8 +1,8 @@
 /** The precondition for discarding a replica: the rest of its group is a working majority and so has every commit. */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import { groupName, groupOf, groupsOf, isFormed, isMember, type ShardMap } from '../model/shard-map.js';
-import { type ShardPort, ShardUnavailable } from '../model/shard-port.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import { groupName, groupOf, groupsOf, isFormed, isMember, type ShardMap } from '../model/shard-map.ts';
+import { type ShardPort, ShardUnavailable } from '../model/shard-port.ts';
 
 const LEADER_TIMEOUT_MS = 2_000;
 

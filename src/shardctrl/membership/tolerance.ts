@@ -1,7 +1,7 @@
 /** Computes how many nodes, hosts and zones can fail before some group loses its majority. */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import { activeNodes, groupName, groupsOf, hasMajority, isFormed, nodesOf, type ShardMap } from '../model/shard-map.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import { activeNodes, groupName, groupsOf, hasMajority, isFormed, nodesOf, type ShardMap } from '../model/shard-map.ts';
 import {
   chooseMembers,
   DOMAINS,
@@ -10,10 +10,10 @@ import {
   type GroupTolerance,
   toleranceOn,
   tolerates,
-} from '../planner/failure-domains.js';
-import { toleranceBeforePlan, toleranceOfGroup } from '../planner/placement.js';
-import type { PlanDraft } from '../planner/plan-draft.js';
-import { toleranceToSpreadWith } from './spreading.js';
+} from '../planner/failure-domains.ts';
+import { toleranceBeforePlan, toleranceOfGroup } from '../planner/placement.ts';
+import type { PlanDraft } from '../planner/plan-draft.ts';
+import { toleranceToSpreadWith } from './spreading.ts';
 
 /** True if two different nodes have a direct link that works in both directions. */
 export type Linked = (a: NodeId, b: NodeId) => boolean;

@@ -1,10 +1,10 @@
 /** What the steps of one batch share: its trace, whether it is stalled, and retried calls to its two shards. */
 
-import { FOREVER, type LeaderScope, type RetryLimit, type StallListener } from '../leader-scope.js';
-import type { SlotBatch } from '../model/plan.js';
-import { shardName } from '../model/shard-map.js';
-import type { SlotCommand, SlotResponse } from '../model/shard-port.js';
-import { BatchTrace } from './batch-trace.js';
+import { FOREVER, type LeaderScope, type RetryLimit, type StallListener } from '../leader-scope.ts';
+import type { SlotBatch } from '../model/plan.ts';
+import { shardName } from '../model/shard-map.ts';
+import type { SlotCommand, SlotResponse } from '../model/shard-port.ts';
+import { BatchTrace } from './batch-trace.ts';
 
 export interface Abort {
   readonly kind: 'abort';

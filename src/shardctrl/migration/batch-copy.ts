@@ -3,12 +3,12 @@
  * per call and returns a cursor, so a failed call loses no more than that.
  */
 
-import type { RetryLimit, StallListener } from '../leader-scope.js';
-import { shardName } from '../model/shard-map.js';
-import type { ChangeCursor, CopyRequest, CopyResponse, ScanProgress } from '../model/shard-port.js';
-import { type Abort, abort, type BatchContext } from './batch-context.js';
-import type { CutoverLock } from './cutover-lock.js';
-import { ProgressRecorder } from './progress-recorder.js';
+import type { RetryLimit, StallListener } from '../leader-scope.ts';
+import { shardName } from '../model/shard-map.ts';
+import type { ChangeCursor, CopyRequest, CopyResponse, ScanProgress } from '../model/shard-port.ts';
+import { type Abort, abort, type BatchContext } from './batch-context.ts';
+import type { CutoverLock } from './cutover-lock.ts';
+import { ProgressRecorder } from './progress-recorder.ts';
 
 export type Copied = Extract<CopyResponse, { kind: 'copied' }> & { readonly tookMs: number };
 /** Null if the deadline passed or the plan is ending. */

@@ -11,15 +11,15 @@
  * unknown, unless the log shows that it was still being copied.
  */
 
-import type { LeaderScope } from '../leader-scope.js';
-import { isResumable, receiptOf, type SlotBatch } from '../model/plan.js';
-import { groupOf, shardName } from '../model/shard-map.js';
-import type { ChildShard, FreezeReceipt, Installed, SlotCommand } from '../model/shard-port.js';
-import { type Abort, abort, BatchContext, PLAN_ENDING } from './batch-context.js';
-import { waitForCleanup } from './cleanup-wait.js';
-import type { CutoverLock } from './cutover-lock.js';
-import { type BatchOutcome, CutoverRounds } from './cutover-rounds.js';
-import { PauseTimer } from './pause-timer.js';
+import type { LeaderScope } from '../leader-scope.ts';
+import { isResumable, receiptOf, type SlotBatch } from '../model/plan.ts';
+import { groupOf, shardName } from '../model/shard-map.ts';
+import type { ChildShard, FreezeReceipt, Installed, SlotCommand } from '../model/shard-port.ts';
+import { type Abort, abort, BatchContext, PLAN_ENDING } from './batch-context.ts';
+import { waitForCleanup } from './cleanup-wait.ts';
+import type { CutoverLock } from './cutover-lock.ts';
+import { type BatchOutcome, CutoverRounds } from './cutover-rounds.ts';
+import { PauseTimer } from './pause-timer.ts';
 
 /** The purge poll interval, as a fraction of the time already waited. */
 const PURGE_POLL_FRACTION = 1 / 4;

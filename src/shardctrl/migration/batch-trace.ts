@@ -1,10 +1,10 @@
 /** The trace and the log lines of one migration batch. A plan can run for hours, so each batch is its own trace. */
-import type { EventSink } from '../../raft/index.js';
-import type { LeaderScope } from '../leader-scope.js';
-import type { SlotBatch } from '../model/plan.js';
-import { shardName } from '../model/shard-map.js';
-import { formatSlots } from '../model/slot-ranges.js';
-import type { DriverSpan } from '../state/driver-ports.js';
+import type { EventSink } from '../../raft/index.ts';
+import type { LeaderScope } from '../leader-scope.ts';
+import type { SlotBatch } from '../model/plan.ts';
+import { shardName } from '../model/shard-map.ts';
+import { formatSlots } from '../model/slot-ranges.ts';
+import type { DriverSpan } from '../state/driver-ports.ts';
 
 export class BatchTrace {
   /** Logs a line that identifies the batch and its trace. */

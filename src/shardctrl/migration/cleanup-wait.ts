@@ -3,8 +3,8 @@
  * for safety: a replica that still has them deletes them before it applies the first page, but applies nothing else
  * meanwhile.
  */
-import type { LeaderScope } from '../leader-scope.js';
-import type { SlotBatch } from '../model/plan.js';
+import type { LeaderScope } from '../leader-scope.ts';
+import type { SlotBatch } from '../model/plan.ts';
 
 /** Resolves early if the plan is ending. Followers get a limited time, so that a stuck disk cannot block the plan. */
 export async function waitForCleanup(scope: LeaderScope, { plan, to, slots }: SlotBatch): Promise<void> {

@@ -4,8 +4,8 @@
  * cannot be throttled, and would lengthen the pause of any cutover next to them.
  */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import type { ShardMap } from '../model/shard-map.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import type { ShardMap } from '../model/shard-map.ts';
 
 interface ConcurrencyLimits {
   readonly total: number;

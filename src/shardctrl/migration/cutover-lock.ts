@@ -3,7 +3,7 @@
  * tracks the destinations that frozen batches are waiting for.
  */
 
-import type { GroupId } from '../../raft/index.js';
+import type { GroupId } from '../../raft/index.ts';
 
 export class CutoverLock {
   readonly #queues = new Map<GroupId, (() => void)[]>();

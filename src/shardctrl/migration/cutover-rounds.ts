@@ -3,9 +3,9 @@
  * that exceeds the pause budget is fenced at the destination, thawed at the source and retried in the next round.
  */
 
-import type { LeaderScope } from '../leader-scope.js';
-import { MAX_PAUSE_DEFAULT_MS, type SlotBatch } from '../model/plan.js';
-import { shardName } from '../model/shard-map.js';
+import type { LeaderScope } from '../leader-scope.ts';
+import { MAX_PAUSE_DEFAULT_MS, type SlotBatch } from '../model/plan.ts';
+import { shardName } from '../model/shard-map.ts';
 import type {
   ChangeCursor,
   CutoverRequest,
@@ -13,11 +13,11 @@ import type {
   FreezeReceipt,
   Installed,
   SlotTotals,
-} from '../model/shard-port.js';
-import { type Abort, abort, type BatchContext, PLAN_ENDING } from './batch-context.js';
-import { BatchCopy, type Copied } from './batch-copy.js';
-import type { CutoverLock } from './cutover-lock.js';
-import type { PauseTimer } from './pause-timer.js';
+} from '../model/shard-port.ts';
+import { type Abort, abort, type BatchContext, PLAN_ENDING } from './batch-context.ts';
+import { BatchCopy, type Copied } from './batch-copy.ts';
+import type { CutoverLock } from './cutover-lock.ts';
+import type { PauseTimer } from './pause-timer.ts';
 
 export type BatchOutcome =
   | { readonly kind: 'published' }

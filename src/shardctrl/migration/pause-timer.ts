@@ -1,5 +1,5 @@
 /** Measures how long the slots of one batch are frozen. */
-import type { LeaderScope } from '../leader-scope.js';
+import type { LeaderScope } from '../leader-scope.ts';
 
 export class PauseTimer {
   readonly #scope: LeaderScope;

@@ -4,8 +4,8 @@
  * All progress is in the controller log, so a new leader can take over at any point.
  */
 
-import { type DriverOptions, LeaderScope, type Obstacle, type StallListener } from '../leader-scope.js';
-import { activeLevel, FIRST_LEVEL } from '../model/feature-level.js';
+import { type DriverOptions, LeaderScope, type Obstacle, type StallListener } from '../leader-scope.ts';
+import { activeLevel, FIRST_LEVEL } from '../model/feature-level.ts';
 import {
   DRIVER_ENDED,
   isMoved,
@@ -16,15 +16,15 @@ import {
   type SlotBatch,
   shardsAwaitingSplit,
   slotsToStart,
-} from '../model/plan.js';
-import { groupOf, shardName } from '../model/shard-map.js';
-import { type MoveId, ShardUnavailable } from '../model/shard-port.js';
-import { firstSlots, formatSlots, type SlotRanges } from '../model/slot-ranges.js';
-import { batchSizesFor, packBatch } from '../planner/batch-packing.js';
-import { BatchRun } from './batch-run.js';
-import { ConcurrencyLimiter } from './concurrency-limiter.js';
-import { CutoverLock } from './cutover-lock.js';
-import { finalizePlan } from './plan-finalizer.js';
+} from '../model/plan.ts';
+import { groupOf, shardName } from '../model/shard-map.ts';
+import { type MoveId, ShardUnavailable } from '../model/shard-port.ts';
+import { firstSlots, formatSlots, type SlotRanges } from '../model/slot-ranges.ts';
+import { batchSizesFor, packBatch } from '../planner/batch-packing.ts';
+import { BatchRun } from './batch-run.ts';
+import { ConcurrencyLimiter } from './concurrency-limiter.ts';
+import { CutoverLock } from './cutover-lock.ts';
+import { finalizePlan } from './plan-finalizer.ts';
 
 /** A batch that is being sized and is not in the log yet. */
 interface PendingBatch extends StallListener {

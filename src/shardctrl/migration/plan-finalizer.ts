@@ -3,10 +3,10 @@
  * plan retires none. Disk space is reclaimed afterwards, by each node (see docs/design/cleanup.md).
  */
 
-import type { LeaderScope } from '../leader-scope.js';
-import { MAX_WARNINGS, type PlanState, type Tombstone } from '../model/plan.js';
-import { shardName } from '../model/shard-map.js';
-import type { LeftoverReplicas } from '../model/shard-port.js';
+import type { LeaderScope } from '../leader-scope.ts';
+import { MAX_WARNINGS, type PlanState, type Tombstone } from '../model/plan.ts';
+import { shardName } from '../model/shard-map.ts';
+import type { LeftoverReplicas } from '../model/shard-port.ts';
 
 /** Resolves when the plan has finished, or after a backoff if the controller rejected a step. */
 export async function finalizePlan(scope: LeaderScope, plan: PlanState): Promise<void> {

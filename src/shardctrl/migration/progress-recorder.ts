@@ -3,10 +3,10 @@
  * plan's status and so that the next controller leader can resume it.
  */
 
-import { type BatchProgress, type CopyOutlook, isResumable } from '../model/plan.js';
-import type { ScanProgress } from '../model/shard-port.js';
-import { subtractSlots } from '../model/slot-ranges.js';
-import type { BatchContext } from './batch-context.js';
+import { type BatchProgress, type CopyOutlook, isResumable } from '../model/plan.ts';
+import type { ScanProgress } from '../model/shard-port.ts';
+import { subtractSlots } from '../model/slot-ranges.ts';
+import type { BatchContext } from './batch-context.ts';
 
 /** One call of a copy. */
 interface Call {

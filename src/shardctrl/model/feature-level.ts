@@ -2,7 +2,7 @@
  * The feature level selects which log entries, rows and RPCs a cluster uses, so that the builds of two releases can run
  * side by side. See docs/design/upgrades.md.
  */
-import type { ShardMap } from './shard-map.js';
+import type { ShardMap } from './shard-map.ts';
 
 /** The level of a shard that has logged none, and of every command that names none. */
 export const FIRST_LEVEL = 1;

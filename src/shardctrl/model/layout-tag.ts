@@ -1,9 +1,9 @@
 /** Ties the start of a plan to the layout that an operator has previewed. See docs/design/controller.md. */
 
 import { createHash } from 'node:crypto';
-import type { PlanState } from './plan.js';
-import { activeNodes, type ShardMap } from './shard-map.js';
-import type { ShareBy } from './slot-stats.js';
+import type { PlanState } from './plan.ts';
+import { activeNodes, type ShardMap } from './shard-map.ts';
+import type { ShareBy } from './slot-stats.ts';
 
 /** The controller state that decides what a request for a plan means. */
 export interface Layout {

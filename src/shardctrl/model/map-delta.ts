@@ -1,7 +1,7 @@
 /** The changes that turn the shard map of one epoch into the next. Deltas are stored as JSON in the epoch history. */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import type { Restore } from './restore.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import type { Restore } from './restore.ts';
 import {
   CONTROLLER_GROUP,
   compareNodeIds,
@@ -18,8 +18,8 @@ import {
   type ShardMap,
   type ShardMember,
   type ShardWeight,
-} from './shard-map.js';
-import { includesSlots, NO_SLOTS, type SlotRanges, subtractSlots, unionSlots } from './slot-ranges.js';
+} from './shard-map.ts';
+import { includesSlots, NO_SLOTS, type SlotRanges, subtractSlots, unionSlots } from './slot-ranges.ts';
 
 /** A full map is stored at this interval, which bounds the deltas replayed to reconstruct an old epoch. */
 export const FULL_MAP_EVERY = 64;

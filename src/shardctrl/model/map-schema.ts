@@ -1,8 +1,8 @@
 /** Validates a shard map that comes from another node. Fields that are not listed here are dropped. */
 import * as z from 'zod';
-import { restoreSchema } from './restore.js';
-import type { ShardMap } from './shard-map.js';
-import { isSlotRanges, type SlotRanges } from './slot-ranges.js';
+import { restoreSchema } from './restore.ts';
+import type { ShardMap } from './shard-map.ts';
+import { isSlotRanges, type SlotRanges } from './slot-ranges.ts';
 
 const count = z.int().min(0);
 

@@ -17,8 +17,8 @@ import type {
   NodeId,
   ReplicaId,
   Term,
-} from '../../raft/index.js';
-import type { ShardMember } from './shard-map.js';
+} from '../../raft/index.ts';
+import type { ShardMember } from './shard-map.ts';
 
 export interface MemberChange {
   /** Index of the controller log entry that started the change. */

@@ -6,11 +6,11 @@
  * a single batch. Shards identify one attempt at one batch by its `MoveId`.
  */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import type { PlacedShard, ShardMember, ShardWeight } from './shard-map.js';
-import type { FreezeReceipt, Installed, MoveId } from './shard-port.js';
-import { countSlots, type SlotRanges, slotsOf, subtractSlots } from './slot-ranges.js';
-import type { ShareBy } from './slot-stats.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import type { PlacedShard, ShardMember, ShardWeight } from './shard-map.ts';
+import type { FreezeReceipt, Installed, MoveId } from './shard-port.ts';
+import { countSlots, type SlotRanges, slotsOf, subtractSlots } from './slot-ranges.ts';
+import type { ShareBy } from './slot-stats.ts';
 
 /** `p1`, `p2`, … */
 export type PlanId = string;

@@ -1,9 +1,9 @@
 /** The layout that the controller saves at the start of each plan, and that an undo restores. It is stored as it is. */
 
-import type { GroupId } from '../../raft/index.js';
-import type { MemberChange } from './member-change.js';
-import type { ShardEntry, ShardMap } from './shard-map.js';
-import type { ShareBy } from './slot-stats.js';
+import type { GroupId } from '../../raft/index.ts';
+import type { MemberChange } from './member-change.ts';
+import type { ShardEntry, ShardMap } from './shard-map.ts';
+import type { ShareBy } from './slot-stats.ts';
 
 export type SavedShard = Pick<ShardEntry, 'id' | 'slots' | 'weight' | 'replicas'>;
 

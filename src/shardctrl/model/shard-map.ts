@@ -3,10 +3,10 @@
  * between nodes as is.
  */
 
-import type { GroupId, NodeId, ReplicaId } from '../../raft/index.js';
-import { REPLICAS_DEFAULT, WEIGHT_DEFAULT } from './limits.js';
-import type { Restore } from './restore.js';
-import type { SlotRanges } from './slot-ranges.js';
+import type { GroupId, NodeId, ReplicaId } from '../../raft/index.ts';
+import { REPLICAS_DEFAULT, WEIGHT_DEFAULT } from './limits.ts';
+import type { Restore } from './restore.ts';
+import type { SlotRanges } from './slot-ranges.ts';
 
 export interface ShardMember {
   readonly node: NodeId;

@@ -5,10 +5,10 @@
  * Requests and responses are sent between nodes as they are, so property names and tags are part of the protocol.
  */
 
-import type { GroupId, Index, NodeId } from '../../raft/index.js';
-import type { MemberStep, Membership } from './member-change.js';
-import type { PlacedShard, ShardMember } from './shard-map.js';
-import type { SlotRanges } from './slot-ranges.js';
+import type { GroupId, Index, NodeId } from '../../raft/index.ts';
+import type { MemberStep, Membership } from './member-change.ts';
+import type { PlacedShard, ShardMember } from './shard-map.ts';
+import type { SlotRanges } from './slot-ranges.ts';
 
 /** Index of the controller log entry that started a batch. Shards use it as a fencing token. */
 export type MoveId = number;

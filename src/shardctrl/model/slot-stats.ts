@@ -3,8 +3,8 @@
  * command (as `figures`), so that every controller replica computes the same plan.
  */
 
-import type { SlotStats } from './shard-port.js';
-import { intersectSlots, SLOT_COUNT, type SlotRanges, slotsOf } from './slot-ranges.js';
+import type { SlotStats } from './shard-port.ts';
+import { intersectSlots, SLOT_COUNT, type SlotRanges, slotsOf } from './slot-ranges.ts';
 
 /** The quantities a reshard can equalize. */
 export const SHARE_BY = ['slots', 'bytes', 'keys'] as const;

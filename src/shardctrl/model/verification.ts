@@ -1,5 +1,5 @@
 /** What the controller stores about the verification of each shard, as JSON. All times are cluster time. */
-import type { GroupId, NodeId, ReplicaId } from '../../raft/index.js';
+import type { GroupId, NodeId, ReplicaId } from '../../raft/index.ts';
 
 export interface VerificationRecord {
   readonly shard: GroupId;

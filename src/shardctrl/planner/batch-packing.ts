@@ -3,10 +3,10 @@
  * place, so that one scan of the source and one cutover serve many slots.
  */
 
-import type { DriverSettings } from '../model/driver-settings.js';
-import type { PlanLimits } from '../model/plan.js';
-import { eachSlot, type SlotRanges, slotsOf, subtractSlots } from '../model/slot-ranges.js';
-import type { DataSize } from '../model/slot-stats.js';
+import type { DriverSettings } from '../model/driver-settings.ts';
+import type { PlanLimits } from '../model/plan.ts';
+import { eachSlot, type SlotRanges, slotsOf, subtractSlots } from '../model/slot-ranges.ts';
+import type { DataSize } from '../model/slot-stats.ts';
 
 export type BatchSizes = Pick<DriverSettings, 'batchKeys' | 'batchBytes' | 'batchSlots'> & {
   readonly wideBatch: BatchLimits | null;

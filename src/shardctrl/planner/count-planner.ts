@@ -6,8 +6,8 @@
  * possible, to keep the map small.
  */
 
-import type { GroupId } from '../../raft/index.js';
-import type { SlotMove } from '../model/plan.js';
+import type { GroupId } from '../../raft/index.ts';
+import type { SlotMove } from '../model/plan.ts';
 import {
   countSlots,
   normalizeSlots,
@@ -16,8 +16,8 @@ import {
   type SlotRanges,
   subtractSlots,
   unionSlots,
-} from '../model/slot-ranges.js';
-import { NO_SPLITS, splitPairs } from './split-planner.js';
+} from '../model/slot-ranges.ts';
+import { NO_SPLITS, splitPairs } from './split-planner.ts';
 
 export interface Holding {
   readonly id: GroupId;

@@ -1,19 +1,19 @@
 /** Estimates a whole plan: first its splits, then its copies alongside its replica changes. */
 
-import type { Work } from '../../raft/index.js';
-import { DRIVER_DEFAULTS } from '../model/driver-settings.js';
-import type { PlanLimits, SlotMove } from '../model/plan.js';
-import { groupOf, nodesOf, type ShardMap } from '../model/shard-map.js';
-import type { SlotSizes } from '../model/slot-stats.js';
-import { batchSizesFor } from './batch-packing.js';
-import type { PlanDraft } from './plan-draft.js';
+import type { Work } from '../../raft/index.ts';
+import { DRIVER_DEFAULTS } from '../model/driver-settings.ts';
+import type { PlanLimits, SlotMove } from '../model/plan.ts';
+import { groupOf, nodesOf, type ShardMap } from '../model/shard-map.ts';
+import type { SlotSizes } from '../model/slot-stats.ts';
+import { batchSizesFor } from './batch-packing.ts';
+import type { PlanDraft } from './plan-draft.ts';
 import {
   forecastOf,
   type PlanForecast,
   type PlanThroughput,
   SPLIT_COST_DEFAULT,
   THROUGHPUT_DEFAULT,
-} from './plan-forecast.js';
+} from './plan-forecast.ts';
 
 /** Rough estimates for an unthrottled snapshot, whose receiver checks each key. */
 const SNAPSHOT_KEYS_PER_S = 400_000;

@@ -1,8 +1,8 @@
 /** Rates sets of nodes by the failures of nodes, hosts and zones that a group on them survives. */
 
-import type { NodeId } from '../../raft/index.js';
-import { MAX_REPLICAS } from '../model/limits.js';
-import { compareNodeIds, type NodeEntry, type ShardMap } from '../model/shard-map.js';
+import type { NodeId } from '../../raft/index.ts';
+import { MAX_REPLICAS } from '../model/limits.ts';
+import { compareNodeIds, type NodeEntry, type ShardMap } from '../model/shard-map.ts';
 
 /** The labels that name failure domains. */
 export const DOMAIN_LABELS = ['host', 'zone'] as const;

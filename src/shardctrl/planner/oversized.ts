@@ -1,5 +1,5 @@
 /** Decides whether a shard is due for an automatic split. */
-import { eachSlot, type SlotRanges } from '../model/slot-ranges.js';
+import { eachSlot, type SlotRanges } from '../model/slot-ranges.ts';
 
 /** A split must take off this share of the limit. Otherwise one huge slot would shed ever smaller shards. */
 const MIN_SPLIT_SHARE = 1 / 4;

@@ -4,11 +4,11 @@
  * Preferred leaders are spread evenly too.
  */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import type { DrainView } from '../model/drain-check.js';
-import { LEVEL_5 } from '../model/feature-level.js';
-import { MAX_REPLICAS, MIN_REPLICAS, REPLICAS_DEFAULT } from '../model/limits.js';
-import type { MemberChange } from '../model/member-change.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import type { DrainView } from '../model/drain-check.ts';
+import { LEVEL_5 } from '../model/feature-level.ts';
+import { MAX_REPLICAS, MIN_REPLICAS, REPLICAS_DEFAULT } from '../model/limits.ts';
+import type { MemberChange } from '../model/member-change.ts';
 import {
   activeNodes,
   CONTROLLER_GROUP,
@@ -23,7 +23,7 @@ import {
   type ShardMap,
   type ShardMember,
   shardName,
-} from '../model/shard-map.js';
+} from '../model/shard-map.ts';
 import {
   chooseMembers,
   colocation,
@@ -35,7 +35,7 @@ import {
   NO_TOLERANCE,
   toleranceOn,
   tolerates,
-} from './failure-domains.js';
+} from './failure-domains.ts';
 
 export type Placement =
   | { readonly ok: true; readonly shards: readonly PlacedShard[]; readonly warnings: readonly string[] }

@@ -1,11 +1,11 @@
 /** Computes each shard's slots, keys and bytes before and after a plan. */
 
-import type { GroupId } from '../../raft/index.js';
-import { WEIGHT_DEFAULT } from '../model/limits.js';
-import type { ShardBalance, SlotMove } from '../model/plan.js';
-import type { ShardMap } from '../model/shard-map.js';
-import { countSlots, NO_SLOTS, type SlotRanges, subtractSlots, unionSlots } from '../model/slot-ranges.js';
-import type { DataSize, SlotSizes } from '../model/slot-stats.js';
+import type { GroupId } from '../../raft/index.ts';
+import { WEIGHT_DEFAULT } from '../model/limits.ts';
+import type { ShardBalance, SlotMove } from '../model/plan.ts';
+import type { ShardMap } from '../model/shard-map.ts';
+import { countSlots, NO_SLOTS, type SlotRanges, subtractSlots, unionSlots } from '../model/slot-ranges.ts';
+import type { DataSize, SlotSizes } from '../model/slot-stats.ts';
 
 /** Covers existing and new shards, ascending by id. `weights` overrides the weights in the map. */
 export function balanceOf(

@@ -3,10 +3,10 @@
  * functions, so a dry run shows exactly what would happen.
  */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import { MAX_SHARDS } from '../model/limits.js';
-import type { ShardBalance, ShardResize, SlotMove } from '../model/plan.js';
-import { activeNodes, type PlacedShard, type ShardMap, type ShardWeight, shardName } from '../model/shard-map.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import { MAX_SHARDS } from '../model/limits.ts';
+import type { ShardBalance, ShardResize, SlotMove } from '../model/plan.ts';
+import { activeNodes, type PlacedShard, type ShardMap, type ShardWeight, shardName } from '../model/shard-map.ts';
 import {
   countSlots,
   includesSlots,
@@ -14,16 +14,16 @@ import {
   NO_SLOTS,
   type SlotRanges,
   subtractSlots,
-} from '../model/slot-ranges.js';
-import { type ShareBy, SlotSizes, type SlotStatsSnapshot } from '../model/slot-stats.js';
-import { planByCount } from './count-planner.js';
-import { type Placement, placeShards, toleranceBeforePlan } from './placement.js';
-import { balanceOf } from './plan-balance.js';
-import { findParticipants, type Participants, type ReshardSpec, withSpecDefaults } from './reshard-spec.js';
-import { quorumWarnings, sizeWarnings, specWarnings } from './reshard-warnings.js';
-import { planResizes } from './resize-planner.js';
-import { planBySize } from './size-planner.js';
-import { markSplits, relocationsOf, type SplitCandidates, splitSourcesOf, withEmptySlots } from './split-planner.js';
+} from '../model/slot-ranges.ts';
+import { type ShareBy, SlotSizes, type SlotStatsSnapshot } from '../model/slot-stats.ts';
+import { planByCount } from './count-planner.ts';
+import { type Placement, placeShards, toleranceBeforePlan } from './placement.ts';
+import { balanceOf } from './plan-balance.ts';
+import { findParticipants, type Participants, type ReshardSpec, withSpecDefaults } from './reshard-spec.ts';
+import { quorumWarnings, sizeWarnings, specWarnings } from './reshard-warnings.ts';
+import { planResizes } from './resize-planner.ts';
+import { planBySize } from './size-planner.ts';
+import { markSplits, relocationsOf, type SplitCandidates, splitSourcesOf, withEmptySlots } from './split-planner.ts';
 
 export interface PlanDraft {
   /** With the members that they have at the end of the plan. */

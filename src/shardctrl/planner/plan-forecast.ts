@@ -1,8 +1,8 @@
 /** Estimates a plan's duration and pauses from the receipts of an earlier plan, or from defaults. */
 
-import type { PlanId, PlanLimits, PlanState, SlotMove, StoredReceipt } from '../model/plan.js';
-import type { SlotSizes } from '../model/slot-stats.js';
-import { type BatchSizes, countBatches } from './batch-packing.js';
+import type { PlanId, PlanLimits, PlanState, SlotMove, StoredReceipt } from '../model/plan.ts';
+import type { SlotSizes } from '../model/slot-stats.ts';
+import { type BatchSizes, countBatches } from './batch-packing.ts';
 
 /** Sent between nodes as is. */
 export interface PlanThroughput {

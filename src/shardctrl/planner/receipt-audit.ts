@@ -3,8 +3,8 @@
  * plan's moves and the epoch history, and that later plans account for the slots' current owners.
  */
 
-import type { GroupId } from '../../raft/index.js';
-import type { OwnerChange } from '../model/map-delta.js';
+import type { GroupId } from '../../raft/index.ts';
+import type { OwnerChange } from '../model/map-delta.ts';
 import {
   addDigests,
   type PlanId,
@@ -12,8 +12,8 @@ import {
   type PlanState,
   type StoredReceipt,
   ZERO_DIGEST,
-} from '../model/plan.js';
-import { type ShardMap, shardName } from '../model/shard-map.js';
+} from '../model/plan.ts';
+import { type ShardMap, shardName } from '../model/shard-map.ts';
 import {
   ALL_SLOTS,
   eachSlot,
@@ -28,7 +28,7 @@ import {
   slotsOf,
   subtractSlots,
   unionSlots,
-} from '../model/slot-ranges.js';
+} from '../model/slot-ranges.ts';
 
 /** A receipt and the ownership change of its epoch, if there was one. */
 export interface AuditedReceipt {

@@ -1,10 +1,10 @@
 /** Validates a reshard request and determines which shards take part, which are retired, and their weights. */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import { WEIGHT_DEFAULT } from '../model/limits.js';
-import { type ShardEntry, type ShardMap, type ShardWeight, shardName } from '../model/shard-map.js';
-import { countSlots, intersectSlots } from '../model/slot-ranges.js';
-import { type ShareBy, SlotSizes, type SlotStatsSnapshot } from '../model/slot-stats.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import { WEIGHT_DEFAULT } from '../model/limits.ts';
+import { type ShardEntry, type ShardMap, type ShardWeight, shardName } from '../model/shard-map.ts';
+import { countSlots, intersectSlots } from '../model/slot-ranges.ts';
+import { type ShareBy, SlotSizes, type SlotStatsSnapshot } from '../model/slot-stats.ts';
 
 export interface ReshardSpec {
   readonly shards: number;

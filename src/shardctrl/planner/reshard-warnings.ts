@@ -3,13 +3,13 @@
  * so rewording one needs a new feature level.
  */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import type { ShardResize, SlotMove } from '../model/plan.js';
-import { hasMajority, nodesOf, type ShardMap, shardName } from '../model/shard-map.js';
-import { eachSlot } from '../model/slot-ranges.js';
-import type { ShareBy, SlotSizes } from '../model/slot-stats.js';
-import { TWO_REPLICAS_WARNING } from './placement.js';
-import type { Participants, ReshardSpec } from './reshard-spec.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import type { ShardResize, SlotMove } from '../model/plan.ts';
+import { hasMajority, nodesOf, type ShardMap, shardName } from '../model/shard-map.ts';
+import { eachSlot } from '../model/slot-ranges.ts';
+import type { ShareBy, SlotSizes } from '../model/slot-stats.ts';
+import { TWO_REPLICAS_WARNING } from './placement.ts';
+import type { Participants, ReshardSpec } from './reshard-spec.ts';
 
 export function specWarnings(
   created: readonly GroupId[],

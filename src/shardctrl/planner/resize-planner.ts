@@ -1,10 +1,10 @@
 /** Chooses the members of existing shards whose number of replicas changes. */
 
-import type { NodeId } from '../../raft/index.js';
-import type { ShardResize } from '../model/plan.js';
-import { type GroupMembers, isMember, nodesOf, type ShardEntry, type ShardMap, shardName } from '../model/shard-map.js';
-import { chooseMembers, toleranceOn } from './failure-domains.js';
-import { eligibleNodes, nodeChoiceAt, replicaCounts } from './placement.js';
+import type { NodeId } from '../../raft/index.ts';
+import type { ShardResize } from '../model/plan.ts';
+import { type GroupMembers, isMember, nodesOf, type ShardEntry, type ShardMap, shardName } from '../model/shard-map.ts';
+import { chooseMembers, toleranceOn } from './failure-domains.ts';
+import { eligibleNodes, nodeChoiceAt, replicaCounts } from './placement.ts';
 
 interface ResizeRequest {
   readonly replicas: number;

@@ -9,12 +9,12 @@
  * While a shard is off by more than the largest slot, no slot overshoots it and some slot can still move.
  */
 
-import type { GroupId } from '../../raft/index.js';
-import { countWhile } from '../../raft/sorted-rows.js';
-import { groupMoves, type SlotMove } from '../model/plan.js';
-import { eachSlot, slotsOf } from '../model/slot-ranges.js';
-import type { Holding, Target } from './count-planner.js';
-import { NO_SPLITS, type SplitCandidates, splitPairs } from './split-planner.js';
+import type { GroupId } from '../../raft/index.ts';
+import { countWhile } from '../../raft/sorted-rows.ts';
+import { groupMoves, type SlotMove } from '../model/plan.ts';
+import { eachSlot, slotsOf } from '../model/slot-ranges.ts';
+import type { Holding, Target } from './count-planner.ts';
+import { NO_SPLITS, type SplitCandidates, splitPairs } from './split-planner.ts';
 
 type SizeOf = (slot: number) => number;
 

@@ -3,11 +3,11 @@
  * source's nodes. It gets any other slots by copying, and reaches its own nodes by a membership change.
  */
 
-import type { GroupId } from '../../raft/index.js';
-import type { ShardResize, SlotMove } from '../model/plan.js';
-import { groupOf, hasMajority, ledBy, nodesOf, type PlacedShard, type ShardMap } from '../model/shard-map.js';
-import { containsSlot, eachSlot, type SlotRanges, slotsOf } from '../model/slot-ranges.js';
-import type { ReshardSpec } from './reshard-spec.js';
+import type { GroupId } from '../../raft/index.ts';
+import type { ShardResize, SlotMove } from '../model/plan.ts';
+import { groupOf, hasMajority, ledBy, nodesOf, type PlacedShard, type ShardMap } from '../model/shard-map.ts';
+import { containsSlot, eachSlot, type SlotRanges, slotsOf } from '../model/slot-ranges.ts';
+import type { ReshardSpec } from './reshard-spec.ts';
 
 export interface SplitCandidates {
   readonly sources: readonly GroupId[];

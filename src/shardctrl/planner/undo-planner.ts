@@ -1,20 +1,20 @@
 /** Drafts the plan that restores the layout from before an earlier plan. See "Undo" in docs/design/controller.md. */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
-import { isFinished, isNoop, type PlanId, type PlanState, type SlotMove } from '../model/plan.js';
-import { newShardEntry, type PlacedShard, type ShardMap } from '../model/shard-map.js';
-import { countSlots, NO_SLOTS } from '../model/slot-ranges.js';
-import { SlotSizes, type SlotStatsSnapshot } from '../model/slot-stats.js';
-import type { Placement } from './placement.js';
-import { balanceOf } from './plan-balance.js';
-import { type DraftResult, placeNew, sharesAfter, unavailableNodes } from './plan-draft.js';
-import type { LaterPlan } from './receipt-audit.js';
-import { type ReshardSpec, withSpecDefaults } from './reshard-spec.js';
-import { quorumWarnings } from './reshard-warnings.js';
-import { markSplits, relocationsOf, splitSourcesOf } from './split-planner.js';
-import { reversalObstacle, reverseMoves } from './undo/level-4-undo.js';
-import { restoreLayout, type UndoTarget } from './undo/restore-layout.js';
-import type { UndoSteps } from './undo/undo-steps.js';
+import type { GroupId, NodeId } from '../../raft/index.ts';
+import { isFinished, isNoop, type PlanId, type PlanState, type SlotMove } from '../model/plan.ts';
+import { newShardEntry, type PlacedShard, type ShardMap } from '../model/shard-map.ts';
+import { countSlots, NO_SLOTS } from '../model/slot-ranges.ts';
+import { SlotSizes, type SlotStatsSnapshot } from '../model/slot-stats.ts';
+import type { Placement } from './placement.ts';
+import { balanceOf } from './plan-balance.ts';
+import { type DraftResult, placeNew, sharesAfter, unavailableNodes } from './plan-draft.ts';
+import type { LaterPlan } from './receipt-audit.ts';
+import { type ReshardSpec, withSpecDefaults } from './reshard-spec.ts';
+import { quorumWarnings } from './reshard-warnings.ts';
+import { markSplits, relocationsOf, splitSourcesOf } from './split-planner.ts';
+import { reversalObstacle, reverseMoves } from './undo/level-4-undo.ts';
+import { restoreLayout, type UndoTarget } from './undo/restore-layout.ts';
+import type { UndoSteps } from './undo/undo-steps.ts';
 
 /** The controller state from which an undo is planned, besides the map. */
 export interface UndoBasis {

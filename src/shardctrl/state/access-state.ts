@@ -1,8 +1,8 @@
 /** Holds the controller's roles and tokens in memory and writes every change through to rows. */
 import { createHash } from 'node:crypto';
-import { type AccessTable, type StoredRole, type StoredToken, tokenId } from '../model/access.js';
-import { type DigestedRows, RowKind } from './controller-rows.js';
-import { hasRevocation, type RevocationRow, revocationPrefix, withRevocation } from './revocations.js';
+import { type AccessTable, type StoredRole, type StoredToken, tokenId } from '../model/access.ts';
+import { type DigestedRows, RowKind } from './controller-rows.ts';
+import { hasRevocation, type RevocationRow, revocationPrefix, withRevocation } from './revocations.ts';
 
 const sizeOf = (value: object | undefined): number => (value ? Buffer.byteLength(JSON.stringify(value)) : 0);
 

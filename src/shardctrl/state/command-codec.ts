@@ -6,8 +6,8 @@
  */
 
 import * as z from 'zod';
-import { NEWEST_LEVEL } from '../model/feature-level.js';
-import { type ControllerCommand, controllerCommandSchema } from './commands/registry.js';
+import { NEWEST_LEVEL } from '../model/feature-level.ts';
+import { type ControllerCommand, controllerCommandSchema } from './commands/registry.ts';
 
 const VERSION = 1;
 

@@ -24,8 +24,8 @@
  */
 
 import { createHash } from 'node:crypto';
-import { crc32c } from '../../crc.js';
-import { ReplicaCorruptError, type StateRows } from '../../raft/index.js';
+import { crc32c } from 'node:zlib';
+import { ReplicaCorruptError, type StateRows } from '../../raft/index.ts';
 
 const VERSION = 1;
 const HEADER_BYTES = 5;

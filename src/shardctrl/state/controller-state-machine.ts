@@ -11,25 +11,25 @@ import {
   type StateMachine,
   type StateRows,
   UnsupportedFormatError,
-} from '../../raft/index.js';
-import type { AccessTable } from '../model/access.js';
-import { NEWEST_LEVEL } from '../model/feature-level.js';
-import type { LastBackup } from '../model/last-backup.js';
-import type { MemberChange } from '../model/member-change.js';
-import type { PlanId, PlanState, PlanSummary, SlotBatch, StoredReceipt, Tombstone } from '../model/plan.js';
-import type { ClusterSettings } from '../model/settings.js';
-import type { ShardMap } from '../model/shard-map.js';
-import type { ShareBy, SlotStatsSnapshot } from '../model/slot-stats.js';
-import type { VerificationRecord } from '../model/verification.js';
-import { type PlanThroughput, splitCostOf, THROUGHPUT_DEFAULT, throughputOf } from '../planner/plan-forecast.js';
-import type { AuditedReceipt, LaterPlan } from '../planner/receipt-audit.js';
-import type { UndoBasis } from '../planner/undo-planner.js';
-import { decodeControllerCommand } from './command-codec.js';
-import { applyCommand, requiredLevel } from './commands/registry.js';
-import type { ControllerResult } from './commands/result.js';
-import { rowFault } from './controller-rows.js';
-import { ControllerState } from './controller-state.js';
-import type { ControllerView } from './driver-ports.js';
+} from '../../raft/index.ts';
+import type { AccessTable } from '../model/access.ts';
+import { NEWEST_LEVEL } from '../model/feature-level.ts';
+import type { LastBackup } from '../model/last-backup.ts';
+import type { MemberChange } from '../model/member-change.ts';
+import type { PlanId, PlanState, PlanSummary, SlotBatch, StoredReceipt, Tombstone } from '../model/plan.ts';
+import type { ClusterSettings } from '../model/settings.ts';
+import type { ShardMap } from '../model/shard-map.ts';
+import type { ShareBy, SlotStatsSnapshot } from '../model/slot-stats.ts';
+import type { VerificationRecord } from '../model/verification.ts';
+import { type PlanThroughput, splitCostOf, THROUGHPUT_DEFAULT, throughputOf } from '../planner/plan-forecast.ts';
+import type { AuditedReceipt, LaterPlan } from '../planner/receipt-audit.ts';
+import type { UndoBasis } from '../planner/undo-planner.ts';
+import { decodeControllerCommand } from './command-codec.ts';
+import { applyCommand, requiredLevel } from './commands/registry.ts';
+import type { ControllerResult } from './commands/result.ts';
+import { rowFault } from './controller-rows.ts';
+import { ControllerState } from './controller-state.ts';
+import type { ControllerView } from './driver-ports.ts';
 
 export class ControllerStateMachine implements StateMachine, ControllerView {
   #state: ControllerState | null = null;

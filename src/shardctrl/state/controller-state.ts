@@ -6,10 +6,10 @@ import {
   type StateEngine,
   type StateRows,
   UnsupportedFormatError,
-} from '../../raft/index.js';
-import type { StoredRole, StoredToken } from '../model/access.js';
-import { activeLevel, LEVEL_5, targetLevel } from '../model/feature-level.js';
-import type { LastBackup } from '../model/last-backup.js';
+} from '../../raft/index.ts';
+import type { StoredRole, StoredToken } from '../model/access.ts';
+import { activeLevel, LEVEL_5, targetLevel } from '../model/feature-level.ts';
+import type { LastBackup } from '../model/last-backup.ts';
 import {
   type EpochRow,
   FULL_MAP_EVERY,
@@ -17,8 +17,8 @@ import {
   nextMap,
   type OwnerChange,
   ownerChange,
-} from '../model/map-delta.js';
-import type { MemberChange } from '../model/member-change.js';
+} from '../model/map-delta.ts';
+import type { MemberChange } from '../model/member-change.ts';
 import {
   isFinished,
   isNoop,
@@ -30,20 +30,20 @@ import {
   type StoredReceipt,
   shareByAfter,
   type Tombstone,
-} from '../model/plan.js';
-import { EPOCHS_KEPT, PLAN_EPOCHS_KEPT_MS, PLAN_SUMMARIES_KEPT, PLANS_KEPT } from '../model/retention.js';
-import { layoutToSave, type SavedLayout } from '../model/saved-layout.js';
-import { type ClusterSettings, SETTINGS_DEFAULT } from '../model/settings.js';
-import type { ShardEntry, ShardMap } from '../model/shard-map.js';
-import type { MoveId } from '../model/shard-port.js';
-import type { ShareBy, SlotStatsSnapshot } from '../model/slot-stats.js';
-import type { VerificationRecord } from '../model/verification.js';
-import type { LaterPlan } from '../planner/receipt-audit.js';
-import { type UndoBasis, undoneBy } from '../planner/undo-planner.js';
-import { AccessState } from './access-state.js';
-import { DigestedRows, decodeRow, RowKind, rowKey } from './controller-rows.js';
-import type { RevocationRow } from './revocations.js';
-import { VerificationRecords } from './verification-records.js';
+} from '../model/plan.ts';
+import { EPOCHS_KEPT, PLAN_EPOCHS_KEPT_MS, PLAN_SUMMARIES_KEPT, PLANS_KEPT } from '../model/retention.ts';
+import { layoutToSave, type SavedLayout } from '../model/saved-layout.ts';
+import { type ClusterSettings, SETTINGS_DEFAULT } from '../model/settings.ts';
+import type { ShardEntry, ShardMap } from '../model/shard-map.ts';
+import type { MoveId } from '../model/shard-port.ts';
+import type { ShareBy, SlotStatsSnapshot } from '../model/slot-stats.ts';
+import type { VerificationRecord } from '../model/verification.ts';
+import type { LaterPlan } from '../planner/receipt-audit.ts';
+import { type UndoBasis, undoneBy } from '../planner/undo-planner.ts';
+import { AccessState } from './access-state.ts';
+import { DigestedRows, decodeRow, RowKind, rowKey } from './controller-rows.ts';
+import type { RevocationRow } from './revocations.ts';
+import { VerificationRecords } from './verification-records.ts';
 
 /** Receipts or summaries deleted per command, to bound the time one apply blocks the event loop. */
 const SWEEP_BATCH = 256;

@@ -1,13 +1,13 @@
 /** The interfaces through which drivers read the controller state, propose commands and trace. */
 
-import type { GroupId } from '../../raft/index.js';
-import type { MemberChange } from '../model/member-change.js';
-import type { PlanState, SlotBatch, Tombstone } from '../model/plan.js';
-import type { ClusterSettings } from '../model/settings.js';
-import type { ShardMap } from '../model/shard-map.js';
-import type { VerificationRecord } from '../model/verification.js';
-import type { ControllerCommand } from './commands/registry.js';
-import type { ControllerResult } from './commands/result.js';
+import type { GroupId } from '../../raft/index.ts';
+import type { MemberChange } from '../model/member-change.ts';
+import type { PlanState, SlotBatch, Tombstone } from '../model/plan.ts';
+import type { ClusterSettings } from '../model/settings.ts';
+import type { ShardMap } from '../model/shard-map.ts';
+import type { VerificationRecord } from '../model/verification.ts';
+import type { ControllerCommand } from './commands/registry.ts';
+import type { ControllerResult } from './commands/result.ts';
 
 /** The local replica's state, implemented by `ControllerStateMachine`. */
 export interface ControllerView {

@@ -1,9 +1,9 @@
 /** The verification records of the controller state: from feature level 2 on, one for each shard in the map. */
-import type { GroupId } from '../../raft/index.js';
-import { activeLevel, LEVEL_2 } from '../model/feature-level.js';
-import { type ShardMap, shardName } from '../model/shard-map.js';
-import type { VerificationRecord } from '../model/verification.js';
-import { type DigestedRows, RowKind, rowKey } from './controller-rows.js';
+import type { GroupId } from '../../raft/index.ts';
+import { activeLevel, LEVEL_2 } from '../model/feature-level.ts';
+import { type ShardMap, shardName } from '../model/shard-map.ts';
+import type { VerificationRecord } from '../model/verification.ts';
+import { type DigestedRows, RowKind, rowKey } from './controller-rows.ts';
 
 export class VerificationRecords {
   readonly #rows: DigestedRows;

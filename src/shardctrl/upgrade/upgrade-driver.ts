@@ -1,8 +1,8 @@
 /** Completes an upgrade on the controller leader: activates the target level once every shard has logged it. */
 
-import { type DriverOptions, IGNORE_STALLS, LeaderScope } from '../leader-scope.js';
-import { activeLevel, targetLevel } from '../model/feature-level.js';
-import type { ShardMap } from '../model/shard-map.js';
+import { type DriverOptions, IGNORE_STALLS, LeaderScope } from '../leader-scope.ts';
+import { activeLevel, targetLevel } from '../model/feature-level.ts';
+import type { ShardMap } from '../model/shard-map.ts';
 
 /** Starts the driver and returns a function that stops it. */
 export function startUpgradeDriver(options: DriverOptions): () => void {

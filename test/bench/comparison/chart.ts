@@ -1,7 +1,7 @@
 /** Draws the ratios as an SVG bar chart. The scale is logarithmic, so that a loss is as long as an equal gain. */
-import { times } from '../support/output.js';
-import { MARGIN, svgPage, text, WIDTH } from '../support/svg.js';
-import { judge, type Row, sectionsOf, type Verdict } from './report.js';
+import { times } from '../support/output.ts';
+import { MARGIN, svgPage, text, WIDTH } from '../support/svg.ts';
+import { judge, type Row, sectionsOf, type Verdict } from './report.ts';
 
 const PLOT = { center: 560, halfWidth: 200, top: 104 };
 const ROW_HEIGHT = 26;

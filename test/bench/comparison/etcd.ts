@@ -4,8 +4,8 @@ import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { until } from '../../../src/kv/chaos/support/until.js';
-import { freePorts } from '../../e2e/support/ports.js';
+import { until } from '../../../src/kv/chaos/support/until.ts';
+import { freePorts } from '../../e2e/support/ports.ts';
 
 const NODES = 3;
 const WRITE_EVERY_MS = 500;

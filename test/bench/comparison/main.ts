@@ -6,19 +6,19 @@
 
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { readFlags, someOf, valued, whole } from '../../command-line.js';
-import { valkeyVersion } from '../../support/valkey.js';
-import { etcdStore, quorateStore } from '../large/stores.js';
-import { CHECKOUT } from '../support/client-load.js';
-import { buildIn } from '../support/cluster.js';
-import { medianBy } from '../support/compare.js';
-import { figure, MACHINE } from '../support/output.js';
-import { IS_TINY } from '../support/tiny.js';
-import { chart } from './chart.js';
-import { checkEtcd } from './etcd.js';
-import { PARTS, ROUNDS } from './parts.js';
-import { PAGE, type Row, tableRow, tables, updatePage } from './report.js';
-import { buildGenerator, etcdLauncher, quorateLauncher, redisLauncher, valkeyLauncher } from './systems.js';
+import { readFlags, someOf, valued, whole } from '../../command-line.ts';
+import { valkeyVersion } from '../../support/valkey.ts';
+import { etcdStore, quorateStore } from '../large/stores.ts';
+import { CHECKOUT } from '../support/client-load.ts';
+import { buildIn } from '../support/cluster.ts';
+import { medianBy } from '../support/compare.ts';
+import { figure, MACHINE } from '../support/output.ts';
+import { IS_TINY } from '../support/tiny.ts';
+import { chart } from './chart.ts';
+import { checkEtcd } from './etcd.ts';
+import { PARTS, ROUNDS } from './parts.ts';
+import { PAGE, type Row, tableRow, tables, updatePage } from './report.ts';
+import { buildGenerator, etcdLauncher, quorateLauncher, redisLauncher, valkeyLauncher } from './systems.ts';
 
 const PART_NAMES = Object.keys(PARTS) as (keyof typeof PARTS)[];
 /** Transactions have their own tables on the page, so that they can be measured and published alone. */

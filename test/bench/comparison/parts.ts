@@ -1,17 +1,17 @@
 /** The measurements of the comparison. Each part runs on new clusters, so the parts are independent. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { StoreLauncher } from '../large/stores.js';
-import { CALLERS } from '../support/client-load.js';
-import { alternate, medianBy } from '../support/compare.js';
-import { type LoadResult, WARMUP_MS } from '../support/http-load.js';
-import { figure, printLoad } from '../support/output.js';
-import { counting, cpuTimeMs, ioOf, memoryOf, wakeupsOf, whenIdle } from '../support/process-usage.js';
-import { IS_TINY } from '../support/tiny.js';
-import { CLIENTS } from '../support/workload.js';
-import { measureRecovery } from './recovery.js';
-import type { Row } from './report.js';
-import { type Job, type Launcher, type System, withSystems } from './systems.js';
+import type { StoreLauncher } from '../large/stores.ts';
+import { CALLERS } from '../support/client-load.ts';
+import { alternate, medianBy } from '../support/compare.ts';
+import { type LoadResult, WARMUP_MS } from '../support/http-load.ts';
+import { figure, printLoad } from '../support/output.ts';
+import { counting, cpuTimeMs, ioOf, memoryOf, wakeupsOf, whenIdle } from '../support/process-usage.ts';
+import { IS_TINY } from '../support/tiny.ts';
+import { CLIENTS } from '../support/workload.ts';
+import { measureRecovery } from './recovery.ts';
+import type { Row } from './report.ts';
+import { type Job, type Launcher, type System, withSystems } from './systems.ts';
 
 export const ROUNDS = IS_TINY ? 1 : 3;
 const IDLE_WAIT_MS = 10_000;

@@ -1,10 +1,10 @@
 /** Measures how long a cluster takes to replace its leader, and to rebuild a node that has lost its data. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { until } from '../../../src/kv/chaos/support/until.js';
-import type { Store, StoreLauncher } from '../large/stores.js';
-import { print, seconds, stopwatch } from '../support/output.js';
-import { whenIdle } from '../support/process-usage.js';
-import { goGenerator } from './systems.js';
+import { until } from '../../../src/kv/chaos/support/until.ts';
+import type { Store, StoreLauncher } from '../large/stores.ts';
+import { print, seconds, stopwatch } from '../support/output.ts';
+import { whenIdle } from '../support/process-usage.ts';
+import { goGenerator } from './systems.ts';
 
 const PROBE_EVERY_MS = 20;
 const WAIT_MS = 60_000;

@@ -1,9 +1,9 @@
 /** Turns the measurements of the comparison into the tables of docs/operators/benchmarks.md. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { CHECKOUT } from '../support/client-load.js';
-import { medianBy, type Ratio, rangeOf, ratioOf } from '../support/compare.js';
-import { figure, times } from '../support/output.js';
+import { CHECKOUT } from '../support/client-load.ts';
+import { medianBy, type Ratio, rangeOf, ratioOf } from '../support/compare.ts';
+import { figure, times } from '../support/output.ts';
 
 export const PAGE = join(CHECKOUT, 'docs/operators/benchmarks.md');
 

@@ -2,15 +2,15 @@
 import { execFile, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import type { LocalClusterOptions } from '../../e2e/support/local-cluster.js';
-import { CALLERS, CHECKOUT, runClientLoad } from '../support/client-load.js';
-import { withCluster } from '../support/cluster.js';
-import { type LoadResult, runLoad, WARMUP_MS } from '../support/http-load.js';
-import { pidOf } from '../support/process-usage.js';
-import { CLIENTS, fill, randomKey, randomValue, uniformLoad } from '../support/workload.js';
-import { type Etcd, withEtcd } from './etcd.js';
-import { AWAITED_REPLICAS, withValkey } from './valkey.js';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import type { LocalClusterOptions } from '../../e2e/support/local-cluster.ts';
+import { CALLERS, CHECKOUT, runClientLoad } from '../support/client-load.ts';
+import { withCluster } from '../support/cluster.ts';
+import { type LoadResult, runLoad, WARMUP_MS } from '../support/http-load.ts';
+import { pidOf } from '../support/process-usage.ts';
+import { CLIENTS, fill, randomKey, randomValue, uniformLoad } from '../support/workload.ts';
+import { type Etcd, withEtcd } from './etcd.ts';
+import { AWAITED_REPLICAS, withValkey } from './valkey.ts';
 
 export const GENERATOR = join(CHECKOUT, '.tmp/kvload');
 const FILL_CLIENTS = 24;

@@ -2,9 +2,9 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import { until } from '../../../src/kv/chaos/support/until.js';
-import { startValkey, type Valkey } from '../../support/valkey.js';
+import { RespClient } from '../../../src/kv/chaos/support/resp-client.ts';
+import { until } from '../../../src/kv/chaos/support/until.ts';
+import { startValkey, type Valkey } from '../../support/valkey.ts';
 
 const REPLICAS = 2;
 /** With the primary, this many make a majority. */

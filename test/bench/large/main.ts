@@ -3,17 +3,17 @@
  * etcd in turn. Each loads its keys once. Needs Go. Exits with 1 if a request or a part fails.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { readFlags, someOf, valued, whole } from '../../command-line.js';
-import { checkEtcd } from '../comparison/etcd.js';
-import { buildGenerator, goGenerator, type System } from '../comparison/systems.js';
-import { addNodes } from '../reshard/changes.js';
-import { CHECKOUT } from '../support/client-load.js';
-import { fileBytes } from '../support/cluster.js';
-import { runLoad, withLoad } from '../support/http-load.js';
-import { figure, MACHINE, mib, print, printLoad, seconds, stopwatch, times } from '../support/output.js';
-import { ioOf, whenIdle } from '../support/process-usage.js';
-import { scheduled, uniformLoad } from '../support/workload.js';
-import { etcdStore, NODE, quorateStore, type Store, type StoreLauncher } from './stores.js';
+import { readFlags, someOf, valued, whole } from '../../command-line.ts';
+import { checkEtcd } from '../comparison/etcd.ts';
+import { buildGenerator, goGenerator, type System } from '../comparison/systems.ts';
+import { addNodes } from '../reshard/changes.ts';
+import { CHECKOUT } from '../support/client-load.ts';
+import { fileBytes } from '../support/cluster.ts';
+import { runLoad, withLoad } from '../support/http-load.ts';
+import { figure, MACHINE, mib, print, printLoad, seconds, stopwatch, times } from '../support/output.ts';
+import { ioOf, whenIdle } from '../support/process-usage.ts';
+import { scheduled, uniformLoad } from '../support/workload.ts';
+import { etcdStore, NODE, quorateStore, type Store, type StoreLauncher } from './stores.ts';
 
 const GROWTH_LOAD_SHARE = 0.1;
 const SLOW_MS = 100;

@@ -2,11 +2,11 @@
 import { execFile } from 'node:child_process';
 import { resolve } from 'node:path';
 import { promisify } from 'node:util';
-import { keyOfShard } from '../../e2e/support/keys.js';
-import { type Etcd, withEtcd } from '../comparison/etcd.js';
-import type { Subject } from '../reshard/changes.js';
-import { buildIn, fileBytes, whenRecovered, wipe, withCluster } from '../support/cluster.js';
-import { pidOf } from '../support/process-usage.js';
+import { keyOfShard } from '../../e2e/support/keys.ts';
+import { type Etcd, withEtcd } from '../comparison/etcd.ts';
+import type { Subject } from '../reshard/changes.ts';
+import { buildIn, fileBytes, whenRecovered, wipe, withCluster } from '../support/cluster.ts';
+import { pidOf } from '../support/process-usage.ts';
 
 /** The index of the node that is restarted and rebuilt. */
 export const NODE = 2;

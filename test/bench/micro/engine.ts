@@ -1,13 +1,13 @@
 /**
  * Benchmarks the LevelDB engine. `loop` is event loop time; `CPU` includes LevelDB's threads.
  *
- *   node --import tsx test/bench/micro/engine.ts [seconds per case]
+ *   node test/bench/micro/engine.ts [seconds per case]
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { openLevelEngines } from '../../../src/kv/storage/engine/index.js';
-import type { EngineOp, StateEngine } from '../../../src/raft/index.js';
+import { openLevelEngines } from '../../../src/kv/storage/engine/index.ts';
+import type { EngineOp, StateEngine } from '../../../src/raft/index.ts';
 
 const BATCH_OPS = 64;
 const VALUE_BYTES = 100;

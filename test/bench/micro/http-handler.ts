@@ -2,18 +2,18 @@
  * Measures the HTTP handler's CPU time per request, in a separate process with a stub service. The "bare" cases are a
  * `node:http` baseline that returns a constant.
  *
- *   node --import tsx test/bench/micro/http-handler.ts [seconds per case] [pattern of case names]
+ *   node test/bench/micro/http-handler.ts [seconds per case] [pattern of case names]
  */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, type Server, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
-import type { KvOutcome, KvService } from '../../../src/kv/api/index.js';
-import { ClientGate } from '../../../src/kv/server/admission/client-gate.js';
-import { createHttpApi } from '../../../src/kv/server/http/http-api.js';
-import { RequestCounters } from '../../../src/kv/telemetry/monitor/request-counters.js';
-import { FakeAdmin, FakeKv } from '../../kv/server/http/fake-services.js';
-import { TRUSTED_CALLER } from '../../support/http-exchange.js';
+import type { KvOutcome, KvService } from '../../../src/kv/api/index.ts';
+import { ClientGate } from '../../../src/kv/server/admission/client-gate.ts';
+import { createHttpApi } from '../../../src/kv/server/http/http-api.ts';
+import { RequestCounters } from '../../../src/kv/telemetry/monitor/request-counters.ts';
+import { FakeAdmin, FakeKv } from '../../kv/server/http/fake-services.ts';
+import { TRUSTED_CALLER } from '../../support/http-exchange.ts';
 
 const VALUE = Buffer.alloc(64, 'v');
 
@@ -113,7 +113,7 @@ async function load(port: number, one: Case, durationMs: number): Promise<number
     const socket = connect({ port, host: '127.0.0.1', noDelay: true });
     // Keep the tail, since a marker may span two chunks.
     let tail = Buffer.alloc(0);
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       const data = tail.length === 0 ? chunk : Buffer.concat([tail, chunk]);
       let at = -1;
       let count = 0;

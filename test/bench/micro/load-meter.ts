@@ -1,12 +1,12 @@
 /**
  * Measures the load meter's CPU time per request. The `nothing` case is the loop overhead.
  *
- *   node --import tsx test/bench/micro/load-meter.ts
+ *   node test/bench/micro/load-meter.ts
  */
 
-import { systemClock, systemRandom } from '../../../src/kv/node/system-ports.js';
-import { LoadMeter } from '../../../src/kv/reshard/load/load-meter.js';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
+import { systemClock, systemRandom } from '../../../src/kv/node/system-ports.ts';
+import { LoadMeter } from '../../../src/kv/reshard/load/load-meter.ts';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
 
 const KEYS = 100_000;
 const ROUNDS = 100;

@@ -1,15 +1,14 @@
 /**
  * Measures write-ahead log appends per second. Run `npm run build` first, since it uses the built worker.
  *
- *   node --import tsx test/bench/micro/log.ts [directory] [seconds]
+ *   node test/bench/micro/log.ts [directory] [seconds]
  */
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Entry, EntryKind, index, type LogStorage, openLogStorage, term } from '../../../src/raft/index.js';
+import { type Entry, EntryKind, index, type LogStorage, openLogStorage, term } from '../../../src/raft/index.ts';
 
 const conf = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
-const workerUrl = new URL('../../../dist/kv/lib/log-worker.js', import.meta.url);
 
 interface Result {
   readonly appenders: number;
@@ -68,7 +67,7 @@ const seconds = Number(process.argv[3] ?? 4);
 await mkdir(parent, { recursive: true });
 for (const zeroAheadBytes of [1024, 256, 64, 0].map((kib) => kib * 1024)) {
   const directory = await mkdtemp(join(parent, 'log-bench-'));
-  const log = await openLogStorage({ directory, workerUrl, zeroAheadBytes });
+  const log = await openLogStorage({ directory, zeroAheadBytes });
   const next = Array.from({ length: 16 }, () => 1);
   await Promise.all(
     next.map((_, group) => {

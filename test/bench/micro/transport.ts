@@ -1,7 +1,7 @@
 /**
  * Benchmarks the peer codec and the transport over loopback.
  *
- *   node --import tsx test/bench/micro/transport.ts
+ *   node test/bench/micro/transport.ts
  */
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
@@ -13,15 +13,15 @@ import {
   MessageType,
   type Transport,
   term,
-} from '../../../src/raft/index.js';
+} from '../../../src/raft/index.ts';
 import {
   decodeMessages,
   encodeMessages,
   openTcpTransport,
   type TcpTransport,
-} from '../../../src/raft/transport/index.js';
-import { writeFragment } from '../../../src/raft/transport/wire-frame.js';
-import { systemClock, systemRandom } from '../../raft/transport/system-clock.js';
+} from '../../../src/raft/transport/index.ts';
+import { writeFragment } from '../../../src/raft/transport/wire-frame.ts';
+import { systemClock, systemRandom } from '../../raft/transport/system-clock.ts';
 
 function append(entries: number, bytes: number): Message {
   const list: Entry[] = [];

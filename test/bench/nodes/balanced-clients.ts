@@ -2,7 +2,7 @@
  * Plain HTTP clients that never retry, behind a load balancer that follows `/readyz?serving`. They alternate between
  * writing a new key and reading an acknowledged one. No key is written twice, so a later write cannot hide a loss.
  */
-import type { Testbed } from './testbed.js';
+import type { Testbed } from './testbed.ts';
 
 const HEALTH_CHECK_MS = 2_000;
 const READERS = 16;

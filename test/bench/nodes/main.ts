@@ -1,8 +1,8 @@
 /** `npm run bench -- nodes`: runs the scenario of a large cluster on real processes. */
-import { readFlags } from '../../command-line.js';
-import { MACHINE } from '../support/output.js';
-import { withProcesses } from './processes.js';
-import { reportScenario, scenarioFlags } from './report.js';
+import { readFlags } from '../../command-line.ts';
+import { MACHINE } from '../support/output.ts';
+import { withProcesses } from './processes.ts';
+import { reportScenario, scenarioFlags } from './report.ts';
 
 const flags = readFlags(
   { script: 'bench nodes', about: 'Grow a cluster in three zones, lose a zone, get it back, and shrink to six nodes.' },

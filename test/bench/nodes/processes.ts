@@ -2,11 +2,11 @@
 import { appendFileSync, cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
-import { LocalCluster, type LocalNode } from '../../e2e/support/local-cluster.js';
-import { figure, mib, print, stopwatch } from '../support/output.js';
-import { cpuTimeMs, memoryOf, pidOf } from '../support/process-usage.js';
-import { type Testbed, zoneOf } from './testbed.js';
+import { rawRequest } from '../../../src/kv/chaos/support/raw-http.ts';
+import { LocalCluster, type LocalNode } from '../../e2e/support/local-cluster.ts';
+import { figure, mib, print, stopwatch } from '../support/output.ts';
+import { cpuTimeMs, memoryOf, pidOf } from '../support/process-usage.ts';
+import { type Testbed, zoneOf } from './testbed.ts';
 
 /** Starting a process takes about a second of CPU, which on a host of its own would not be taken from the other nodes. */
 const START_INTERVAL_MS = 1_000;

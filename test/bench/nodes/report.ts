@@ -1,10 +1,10 @@
 /** The options and the output that the real and the simulated run share. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { valued, whole } from '../../command-line.js';
-import { figure, print, seconds } from '../support/output.js';
-import { FINAL_NODES, leadersOn, replicasOn, runScenario, type StepResult } from './scenario.js';
-import type { Testbed } from './testbed.js';
+import { valued, whole } from '../../command-line.ts';
+import { figure, print, seconds } from '../support/output.ts';
+import { FINAL_NODES, leadersOn, replicasOn, runScenario, type StepResult } from './scenario.ts';
+import type { Testbed } from './testbed.ts';
 
 const MAX_PRINTED_FAILURES = 5;
 

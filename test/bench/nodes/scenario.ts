@@ -1,8 +1,8 @@
 /** Grows a cluster from three nodes in three zones, loses a zone, gets it back, and shrinks, all while clients run. */
-import type { ClusterView } from '../../../src/kv/client/index.js';
-import { isFullyReplicated } from '../support/cluster.js';
-import { BalancedClients, type ClientResult } from './balanced-clients.js';
-import { nodeIds, type Testbed, ZONES, zoneOf } from './testbed.js';
+import type { ClusterView } from '../../../src/kv/client/index.ts';
+import { isFullyReplicated } from '../support/cluster.ts';
+import { BalancedClients, type ClientResult } from './balanced-clients.ts';
+import { nodeIds, type Testbed, ZONES, zoneOf } from './testbed.ts';
 
 export const FINAL_NODES = 6;
 const POLL_MS = 2_000;

@@ -1,9 +1,9 @@
 /** `npm run bench -- nodes-sim`: runs the scenario of a large cluster in the simulator, and counts what nodes send. */
-import { readFlags, whole } from '../../command-line.js';
-import { figure, print } from '../support/output.js';
-import { reportScenario, scenarioFlags } from './report.js';
-import { withSimulation } from './simulated.js';
-import type { Traffic } from './traffic.js';
+import { readFlags, whole } from '../../command-line.ts';
+import { figure, print } from '../support/output.ts';
+import { reportScenario, scenarioFlags } from './report.ts';
+import { withSimulation } from './simulated.ts';
+import type { Traffic } from './traffic.ts';
 
 const flags = readFlags(
   { script: 'bench nodes-sim', about: "Simulate the steps of 'nodes', and count the messages and bytes of each node." },

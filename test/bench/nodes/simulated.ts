@@ -1,8 +1,8 @@
 /** The testbed on simulated time, disks and network. A seed repeats a run exactly. */
-import { SimCluster } from '../../support/sim-cluster.js';
-import { addressOf } from '../../support/sim-machine.js';
-import { nodeIds, type Testbed, ZONES, zoneOf } from './testbed.js';
-import { measureTraffic, type Traffic } from './traffic.js';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { addressOf } from '../../support/sim-machine.ts';
+import { nodeIds, type Testbed, ZONES, zoneOf } from './testbed.ts';
+import { measureTraffic, type Traffic } from './traffic.ts';
 
 /** The default of `http.unready_delay_ms`. */
 const UNREADY_DELAY_MS = 8_000;

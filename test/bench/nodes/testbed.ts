@@ -1,5 +1,5 @@
 /** What the scenario needs of a cluster, so that it runs both on real processes and in the simulator. */
-import type { QuorateClient } from '../../../src/kv/client/index.js';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
 
 export interface Testbed {
   /** Connected to n1, n2 and n3, which run from the start. */

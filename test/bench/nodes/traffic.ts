@@ -1,7 +1,7 @@
 /** Counts the messages and bytes that each simulated node sends to its peers. */
-import { Channel } from '../../../src/raft/index.js';
-import type { SimNetwork } from '../../support/network.js';
-import { methodNameOf } from '../../support/transport/rpc-frames.js';
+import { Channel } from '../../../src/raft/index.ts';
+import type { SimNetwork } from '../../support/network.ts';
+import { methodNameOf } from '../../support/transport/rpc-frames.ts';
 
 /** A message is one frame, which can hold Raft messages of several groups. Bytes exclude framing, TCP and TLS. */
 interface Volume {

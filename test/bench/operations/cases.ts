@@ -1,11 +1,11 @@
 /** The operations of `npm run bench -- operations`. The cases of a group run in order, on the same keys. */
 import { strictEqual } from 'node:assert';
 import type { Redis } from 'ioredis';
-import { databasePrefix } from '../../../src/kv/api/redis/redis-keys.js';
-import type { BatchOperation, ListOptions, QuorateClient } from '../../../src/kv/client/index.js';
-import { forEachLimited } from '../../../src/kv/data/lease/store-calls.js';
-import { waitFor } from '../support/cluster.js';
-import { CLIENTS, randomValue } from '../support/workload.js';
+import { databasePrefix } from '../../../src/kv/api/redis/redis-keys.ts';
+import type { BatchOperation, ListOptions, QuorateClient } from '../../../src/kv/client/index.ts';
+import { forEachLimited } from '../../../src/kv/data/lease/store-calls.ts';
+import { waitFor } from '../support/cluster.ts';
+import { CLIENTS, randomValue } from '../support/workload.ts';
 
 export interface Keys {
   readonly prefix: string;

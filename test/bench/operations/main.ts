@@ -1,12 +1,12 @@
 /** `npm run bench -- operations`: measures what operations on many keys cost, beside etcd or another build. */
-import { readFlags, someOf, valued, whole } from '../../command-line.js';
-import { checkEtcd } from '../comparison/etcd.js';
-import { buildGenerator } from '../comparison/systems.js';
-import { CHECKOUT } from '../support/client-load.js';
-import { figure, MACHINE, print, times } from '../support/output.js';
-import { counting, cpuTimeMs, whenIdle } from '../support/process-usage.js';
-import { type Case, GROUPS, type Group, type Keys } from './cases.js';
-import { etcdSide, quorateSide, type Side, type SideLauncher } from './sides.js';
+import { readFlags, someOf, valued, whole } from '../../command-line.ts';
+import { checkEtcd } from '../comparison/etcd.ts';
+import { buildGenerator } from '../comparison/systems.ts';
+import { CHECKOUT } from '../support/client-load.ts';
+import { figure, MACHINE, print, times } from '../support/output.ts';
+import { counting, cpuTimeMs, whenIdle } from '../support/process-usage.ts';
+import { type Case, GROUPS, type Group, type Keys } from './cases.ts';
+import { etcdSide, quorateSide, type Side, type SideLauncher } from './sides.ts';
 
 /** The small size is this share of the large one. */
 const SMALL_SHARE = 1 / 20;

@@ -5,13 +5,13 @@ import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import { Redis } from 'ioredis';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { type Etcd, withEtcd } from '../comparison/etcd.js';
-import { GENERATOR } from '../comparison/systems.js';
-import { buildIn, withCluster } from '../support/cluster.js';
-import { stopwatch } from '../support/output.js';
-import { pidOf } from '../support/process-usage.js';
-import type { Case, Keys, Tools } from './cases.js';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import { type Etcd, withEtcd } from '../comparison/etcd.ts';
+import { GENERATOR } from '../comparison/systems.ts';
+import { buildIn, withCluster } from '../support/cluster.ts';
+import { stopwatch } from '../support/output.ts';
+import { pidOf } from '../support/process-usage.ts';
+import type { Case, Keys, Tools } from './cases.ts';
 
 const SHARDS = 3;
 

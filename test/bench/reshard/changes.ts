@@ -1,8 +1,8 @@
 /** Changes the number of shards or nodes, and waits for the milestones of the change. */
-import type { PlanView, QuorateClient } from '../../../src/kv/client/index.js';
-import type { LocalCluster } from '../../e2e/support/local-cluster.js';
-import { assertRunning, isFullyReplicated, waitFor } from '../support/cluster.js';
-import { print, seconds, stopwatch } from '../support/output.js';
+import type { PlanView, QuorateClient } from '../../../src/kv/client/index.ts';
+import type { LocalCluster } from '../../e2e/support/local-cluster.ts';
+import { assertRunning, isFullyReplicated, waitFor } from '../support/cluster.ts';
+import { print, seconds, stopwatch } from '../support/output.ts';
 
 export interface Subject {
   readonly cluster: LocalCluster;

@@ -1,7 +1,7 @@
 /** Draws a timeline as an SVG chart of client latency. The scale is logarithmic, so that one spike hides nothing. */
-import { figure, seconds, times } from '../support/output.js';
-import { MARGIN, svgPage, text, WIDTH } from '../support/svg.js';
-import type { Phase, Timeline } from './timeline.js';
+import { figure, seconds, times } from '../support/output.ts';
+import { MARGIN, svgPage, text, WIDTH } from '../support/svg.ts';
+import type { Phase, Timeline } from './timeline.ts';
 
 const PLOT = { left: 84, right: WIDTH - MARGIN, top: 172, bottom: 412 };
 const MAX_POINTS = 240;

@@ -1,12 +1,12 @@
 /** Measures how fast rows move: a fast merge and a restore, without clients. */
 import { join } from 'node:path';
-import type { LocalCluster } from '../../e2e/support/local-cluster.js';
-import { measureCli } from '../../e2e/support/measured-cli.js';
-import { buildIn, withCluster } from '../support/cluster.js';
-import { figure, print, seconds, times } from '../support/output.js';
-import { counting, cpuTimeMs, pidOf, whenIdle } from '../support/process-usage.js';
-import { fill } from '../support/workload.js';
-import { movedKeys, reshard, type Subject } from './changes.js';
+import type { LocalCluster } from '../../e2e/support/local-cluster.ts';
+import { measureCli } from '../../e2e/support/measured-cli.ts';
+import { buildIn, withCluster } from '../support/cluster.ts';
+import { figure, print, seconds, times } from '../support/output.ts';
+import { counting, cpuTimeMs, pidOf, whenIdle } from '../support/process-usage.ts';
+import { fill } from '../support/workload.ts';
+import { movedKeys, reshard, type Subject } from './changes.ts';
 
 export interface CopySetup {
   readonly keys: number;

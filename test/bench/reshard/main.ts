@@ -6,19 +6,19 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { readFlags, share, someOf, whole } from '../../command-line.js';
-import { CHECKOUT } from '../support/client-load.js';
-import { buildIn, withCluster } from '../support/cluster.js';
-import { type Load, runLoad, WARMUP_MS, withLoad } from '../support/http-load.js';
-import { figure, MACHINE, print, printLoad, seconds, stopwatch, times } from '../support/output.js';
-import { IS_TINY } from '../support/tiny.js';
-import { fill, scheduled, uniformLoad } from '../support/workload.js';
-import { addNodes, reshard, type Subject } from './changes.js';
-import { chart } from './chart.js';
-import { measureCopy } from './copy.js';
-import { comparePauses } from './pauses.js';
-import { measureSpeed, SPEED_CASES } from './speed.js';
-import { recordTimeline } from './timeline.js';
+import { readFlags, share, someOf, whole } from '../../command-line.ts';
+import { CHECKOUT } from '../support/client-load.ts';
+import { buildIn, withCluster } from '../support/cluster.ts';
+import { type Load, runLoad, WARMUP_MS, withLoad } from '../support/http-load.ts';
+import { figure, MACHINE, print, printLoad, seconds, stopwatch, times } from '../support/output.ts';
+import { IS_TINY } from '../support/tiny.ts';
+import { fill, scheduled, uniformLoad } from '../support/workload.ts';
+import { addNodes, reshard, type Subject } from './changes.ts';
+import { chart } from './chart.ts';
+import { measureCopy } from './copy.ts';
+import { comparePauses } from './pauses.ts';
+import { measureSpeed, SPEED_CASES } from './speed.ts';
+import { recordTimeline } from './timeline.ts';
 
 /** The file names of the charts, by the part that draws each. */
 const CHARTS = { timeline: 'resharding', saturated: 'resharding-saturated' } as const;

@@ -1,10 +1,10 @@
 /** Compares the pauses of splits and copies, by splitting one shard in two and merging it again several times. */
 
-import { medianBy } from '../support/compare.js';
-import type { Load } from '../support/http-load.js';
-import { figure, print, times } from '../support/output.js';
-import { IS_TINY } from '../support/tiny.js';
-import { reshard, type Subject } from './changes.js';
+import { medianBy } from '../support/compare.ts';
+import type { Load } from '../support/http-load.ts';
+import { figure, print, times } from '../support/output.ts';
+import { IS_TINY } from '../support/tiny.ts';
+import { reshard, type Subject } from './changes.ts';
 
 const ROUNDS = IS_TINY ? 1 : 5;
 const MAX_RATIO = 2;

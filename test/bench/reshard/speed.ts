@@ -1,15 +1,15 @@
 /** Measures how fast the throttle lets a plan or its cleanup go beside clients, and what the clients notice. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ProxyLinks } from '../../../src/kv/chaos/network/proxy-links.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import type { LocalClusterOptions } from '../../e2e/support/local-cluster.js';
-import { freePorts } from '../../e2e/support/ports.js';
-import { buildIn, withCluster } from '../support/cluster.js';
-import { type Load, withLoad } from '../support/http-load.js';
-import { figure, print, printLoad, stopwatch, times } from '../support/output.js';
-import { pidOf, whenIdle } from '../support/process-usage.js';
-import { fill, scheduled, uniformLoad } from '../support/workload.js';
-import { cleanUp, movedKeys, reshard, type Subject } from './changes.js';
+import { ProxyLinks } from '../../../src/kv/chaos/network/proxy-links.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import type { LocalClusterOptions } from '../../e2e/support/local-cluster.ts';
+import { freePorts } from '../../e2e/support/ports.ts';
+import { buildIn, withCluster } from '../support/cluster.ts';
+import { type Load, withLoad } from '../support/http-load.ts';
+import { figure, print, printLoad, stopwatch, times } from '../support/output.ts';
+import { pidOf, whenIdle } from '../support/process-usage.ts';
+import { fill, scheduled, uniformLoad } from '../support/workload.ts';
+import { cleanUp, movedKeys, reshard, type Subject } from './changes.ts';
 
 interface SpeedCase {
   readonly shards: readonly [before: number, after: number];

@@ -1,10 +1,10 @@
 /** Records the latency of every request while one cluster goes through 2 → 4 → 2 shards and 3 → 6 nodes. */
 import { cpus } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { diskBytes } from '../support/cluster.js';
-import type { Load } from '../support/http-load.js';
-import { figure, mib, print, printLoad, times } from '../support/output.js';
-import { addNodes, cleanUp, reshard, type Subject } from './changes.js';
+import { diskBytes } from '../support/cluster.ts';
+import type { Load } from '../support/http-load.ts';
+import { figure, mib, print, printLoad, times } from '../support/output.ts';
+import { addNodes, cleanUp, reshard, type Subject } from './changes.ts';
 
 /** Times count from the start of the timeline. */
 export interface Phase {

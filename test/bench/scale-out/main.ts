@@ -6,16 +6,16 @@
 import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { readFlags, share, someOf, valued, whole, wholeNumber } from '../../command-line.js';
-import { checkEtcd } from '../comparison/etcd.js';
-import { PAGE, updatePage } from '../comparison/report.js';
-import { buildGenerator, etcdLauncher, quorateLauncher, withSystems } from '../comparison/systems.js';
-import { buildIn } from '../support/cluster.js';
-import { figure, MACHINE } from '../support/output.js';
-import { IS_TINY } from '../support/tiny.js';
-import { CpuQuotas, PERIOD_US } from './cpu-quota.js';
-import { measure, quotaUsed } from './measure.js';
-import { chart, type Results, table } from './report.js';
+import { readFlags, share, someOf, valued, whole, wholeNumber } from '../../command-line.ts';
+import { checkEtcd } from '../comparison/etcd.ts';
+import { PAGE, updatePage } from '../comparison/report.ts';
+import { buildGenerator, etcdLauncher, quorateLauncher, withSystems } from '../comparison/systems.ts';
+import { buildIn } from '../support/cluster.ts';
+import { figure, MACHINE } from '../support/output.ts';
+import { IS_TINY } from '../support/tiny.ts';
+import { CpuQuotas, PERIOD_US } from './cpu-quota.ts';
+import { measure, quotaUsed } from './measure.ts';
+import { chart, type Results, table } from './report.ts';
 
 const KEYS = 10_000;
 const WORKLOADS = { put: 'PUT', get: 'Linearizable GET', 'txn-two': 'Transaction, two random keys' };

@@ -1,11 +1,11 @@
 /** Measures clusters whose nodes all have the same CPU quota. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Job, System } from '../comparison/systems.js';
-import { alternate } from '../support/compare.js';
-import { figure, printLoad } from '../support/output.js';
-import { cpuShares } from '../support/process-usage.js';
-import { CLIENTS } from '../support/workload.js';
-import type { CpuQuotas } from './cpu-quota.js';
+import type { Job, System } from '../comparison/systems.ts';
+import { alternate } from '../support/compare.ts';
+import { figure, printLoad } from '../support/output.ts';
+import { cpuShares } from '../support/process-usage.ts';
+import { CLIENTS } from '../support/workload.ts';
+import type { CpuQuotas } from './cpu-quota.ts';
 
 /** Clients connect before the quota applies. Node.js accepts one connection per turn, and a quota makes turns long. */
 const CONNECT_MS = 500;

@@ -1,9 +1,9 @@
 /** Presents the rates by cluster size as a table and as an SVG bar chart. */
-import { line } from '../comparison/report.js';
-import { medianBy, rangeOf, ratioOf } from '../support/compare.js';
-import { figure, times } from '../support/output.js';
-import { MARGIN, svgPage, text, WIDTH } from '../support/svg.js';
-import type { Round } from './measure.js';
+import { line } from '../comparison/report.ts';
+import { medianBy, rangeOf, ratioOf } from '../support/compare.ts';
+import { figure, times } from '../support/output.ts';
+import { MARGIN, svgPage, text, WIDTH } from '../support/svg.ts';
+import type { Round } from './measure.ts';
 
 /** Each list has one element per system. */
 export interface Results {

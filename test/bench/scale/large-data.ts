@@ -5,14 +5,14 @@
 
 import { tmpdir } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { statVolumeBlocking } from '../../../src/file-system.js';
-import { addNodes, cleanUp, reshard, type Subject } from '../reshard/changes.js';
-import { assertRunning, diskBytes, fileBytes, waitFor, whenRecovered, wipe, withCluster } from '../support/cluster.js';
-import { runLoad } from '../support/http-load.js';
-import { figure, mib, print, printLoad, seconds, stopwatch } from '../support/output.js';
-import { ioOf, pidOf, watchMemory } from '../support/process-usage.js';
-import { fill, READ_SHARES, uniformLoad } from '../support/workload.js';
-import { RecordingClients, type Workload } from './recording-clients.js';
+import { statVolumeBlocking } from '../../../src/file-system.ts';
+import { addNodes, cleanUp, reshard, type Subject } from '../reshard/changes.ts';
+import { assertRunning, diskBytes, fileBytes, waitFor, whenRecovered, wipe, withCluster } from '../support/cluster.ts';
+import { runLoad } from '../support/http-load.ts';
+import { figure, mib, print, printLoad, seconds, stopwatch } from '../support/output.ts';
+import { ioOf, pidOf, watchMemory } from '../support/process-usage.ts';
+import { fill, READ_SHARES, uniformLoad } from '../support/workload.ts';
+import { RecordingClients, type Workload } from './recording-clients.ts';
 
 const PROGRESS_LINES = 10;
 const REPLICAS = 3;

@@ -3,8 +3,8 @@
  * acknowledged write is lost, a node crashes or exceeds its memory setting, the verification is not clean, or a request
  * fails in a throughput measurement.
  */
-import { readFlags, someOf, whole } from '../../command-line.js';
-import { measureLargeData, STEP_NAMES } from './large-data.js';
+import { readFlags, someOf, whole } from '../../command-line.ts';
+import { measureLargeData, STEP_NAMES } from './large-data.ts';
 
 const flags = readFlags(
   {

@@ -1,8 +1,8 @@
 /** Shows that the scale benchmark notices a lost write. */
 import { expect, it } from 'vitest';
-import { until } from '../../../src/kv/chaos/support/until.js';
-import { fakeNode, json, problem } from '../../kv/cli/fake-node.js';
-import { RecordingClients } from './recording-clients.js';
+import { until } from '../../../src/kv/chaos/support/until.ts';
+import { fakeNode, json, problem } from '../../kv/cli/fake-node.ts';
+import { RecordingClients } from './recording-clients.ts';
 
 it.each([
   [

@@ -2,10 +2,10 @@
  * Plain HTTP clients that never retry. At a fixed rate, they read loaded keys and write new ones. Each write has its
  * own key, so that a later write cannot hide its loss.
  */
-import { codeOf, type NoResponseError, type RawRequest, rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
-import { Latencies, type LoadResult } from '../support/http-load.js';
-import { stopwatch } from '../support/output.js';
-import { CLIENTS, randomKey, randomValue } from '../support/workload.js';
+import { codeOf, type NoResponseError, type RawRequest, rawRequest } from '../../../src/kv/chaos/support/raw-http.ts';
+import { Latencies, type LoadResult } from '../support/http-load.ts';
+import { stopwatch } from '../support/output.ts';
+import { CLIENTS, randomKey, randomValue } from '../support/workload.ts';
 
 export interface Workload {
   /** The number of loaded keys. */

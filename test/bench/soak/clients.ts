@@ -5,9 +5,9 @@
 import assert from 'node:assert/strict';
 import { randomBytes, randomInt, randomUUID } from 'node:crypto';
 import { Redis } from 'ioredis';
-import { jsonOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import type { LocalCluster } from '../../e2e/support/local-cluster.js';
+import { jsonOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.ts';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import type { LocalCluster } from '../../e2e/support/local-cluster.ts';
 
 /** Large enough that a light load fills the log's segments, the caches and the memtables within the first hour. */
 const DOCUMENT_BYTES = 24 * 1024;

@@ -6,15 +6,15 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
-import { readFlags, whole } from '../../command-line.js';
-import { startFollower } from '../../e2e/support/follower.js';
-import type { LocalCluster } from '../../e2e/support/local-cluster.js';
-import { diskBytes, fileBytes, withCluster } from '../support/cluster.js';
-import { figure, print, stopwatch, times } from '../support/output.js';
-import { memoryOf, pidOf } from '../support/process-usage.js';
-import { IS_TINY } from '../support/tiny.js';
-import { type Activity, activitiesOn } from './clients.js';
+import { rawRequest } from '../../../src/kv/chaos/support/raw-http.ts';
+import { readFlags, whole } from '../../command-line.ts';
+import { startFollower } from '../../e2e/support/follower.ts';
+import type { LocalCluster } from '../../e2e/support/local-cluster.ts';
+import { diskBytes, fileBytes, withCluster } from '../support/cluster.ts';
+import { figure, print, stopwatch, times } from '../support/output.ts';
+import { memoryOf, pidOf } from '../support/process-usage.ts';
+import { IS_TINY } from '../support/tiny.ts';
+import { type Activity, activitiesOn } from './clients.ts';
 
 const flags = readFlags(
   { script: 'bench soak', about: 'Look for growth of memory, descriptors and disk under mixed clients.' },

@@ -1,8 +1,8 @@
 /** Load from concurrent single calls on the built `QuorateClient` with default options. */
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { Latencies, type LoadResult, WARMUP_MS } from './http-load.js';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import { Latencies, type LoadResult, WARMUP_MS } from './http-load.ts';
 
 export const CALLERS = 256;
 export const CHECKOUT = resolve(import.meta.dirname, '../../..');

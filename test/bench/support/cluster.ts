@@ -3,9 +3,9 @@ import { existsSync, readdirSync, statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type ClusterView, QuorateClient } from '../../../src/kv/client/index.js';
-import { LocalCluster, type LocalClusterOptions, type LocalNode, until } from '../../e2e/support/local-cluster.js';
-import { stopwatch } from './output.js';
+import { type ClusterView, QuorateClient } from '../../../src/kv/client/index.ts';
+import { LocalCluster, type LocalClusterOptions, type LocalNode, until } from '../../e2e/support/local-cluster.ts';
+import { stopwatch } from './output.ts';
 
 /** Verifying 10 GiB while clients run takes about an hour on two cores. */
 const WAIT_MS = 3 * 3_600_000;

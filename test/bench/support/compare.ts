@@ -1,7 +1,7 @@
 /** Compares measurements on a noisy machine, by alternating them and taking the median ratio. */
 
-import { figure, print, times } from './output.js';
-import { IS_TINY } from './tiny.js';
+import { figure, print, times } from './output.ts';
+import { IS_TINY } from './tiny.ts';
 
 /** A measurement and its reference from the same round. */
 export type Pair = readonly [value: number, reference: number];

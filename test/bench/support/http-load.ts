@@ -6,7 +6,7 @@ import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { build } from 'hdr-histogram-js';
-import { until } from '../../../src/kv/chaos/support/until.js';
+import { until } from '../../../src/kv/chaos/support/until.ts';
 
 export interface LoadOptions {
   /** The connections are spread evenly over these URLs. */

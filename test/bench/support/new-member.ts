@@ -1,7 +1,7 @@
 /** Adds a member to a shard with data and reads the snapshot transfer timings from the node logs. */
-import { QuorateClient } from '../../../src/kv/client/index.js';
-import { type LocalCluster, type LocalNode, until } from '../../e2e/support/local-cluster.js';
-import { noise } from '../../e2e/support/noise.js';
+import { QuorateClient } from '../../../src/kv/client/index.ts';
+import { type LocalCluster, type LocalNode, until } from '../../e2e/support/local-cluster.ts';
+import { noise } from '../../e2e/support/noise.ts';
 
 /** The cluster's only shard. */
 const SHARD = 's1';

@@ -1,6 +1,6 @@
 /** Formats measurements and prints them as they arrive. */
 import { availableParallelism, cpus } from 'node:os';
-import type { LoadResult } from './http-load.js';
+import type { LoadResult } from './http-load.ts';
 
 export const MACHINE = `${availableParallelism()} shared cores (${cpus()[0]?.model}), Node.js ${process.versions.node}`;
 

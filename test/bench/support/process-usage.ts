@@ -1,7 +1,7 @@
 /** Reads process CPU, memory and I/O usage from /proc (Linux only). */
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { LocalNode } from '../../e2e/support/local-cluster.js';
+import type { LocalNode } from '../../e2e/support/local-cluster.ts';
 
 /** /proc reports times in USER_HZ ticks, regardless of the kernel's tick rate. */
 const TICKS_PER_S = 100;

@@ -1,8 +1,8 @@
 /** The standard data set, with 16-byte keys and random 100-byte values, and uniform load on it. */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { jsonOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
-import { httpRequest, type LoadOptions, withLoad } from './http-load.js';
+import { jsonOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.ts';
+import { httpRequest, type LoadOptions, withLoad } from './http-load.ts';
 
 const VALUE_BYTES = 100;
 /** Far larger than a storage block, so that values do not compress. */

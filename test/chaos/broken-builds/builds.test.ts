@@ -1,7 +1,7 @@
 import { transformSync } from 'esbuild';
 import { describe, expect, it } from 'vitest';
-import { BROKEN_BUILDS } from './builds.js';
-import { editedFiles } from './install.js';
+import { BROKEN_BUILDS } from './builds.ts';
+import { editedFiles } from './install.ts';
 
 describe('the broken builds', () => {
   it.each(BROKEN_BUILDS)('$name matches the source and has valid syntax', (build) => {

@@ -1,5 +1,5 @@
 /** The deliberately broken builds that the chaos harness must report. Each behaves correctly until its trigger occurs. */
-import type { Mutant } from '../../sim/mutants/mutant.js';
+import type { Mutant } from '../../sim/mutants/mutant.ts';
 
 export type Edit = Pick<Mutant, 'file' | 'find' | 'replace'>;
 

@@ -4,9 +4,9 @@ import { readFileSync } from 'node:fs';
 import { cp, mkdir, readdir, symlink, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
-import { MUTANTS } from '../../sim/mutants/all.js';
-import { mutate, ROOT } from '../../sim/mutants/mutant.js';
-import type { BrokenBuild, Edit } from './builds.js';
+import { MUTANTS } from '../../sim/mutants/all.ts';
+import { mutate, ROOT } from '../../sim/mutants/mutant.ts';
+import type { BrokenBuild, Edit } from './builds.ts';
 
 const BUNDLER = 'deploy/build/bundle.ts';
 /** Copied instead of linked, because the bundler writes to the tree that holds its real path. */
@@ -43,6 +43,6 @@ export async function installBrokenBuild(build: BrokenBuild, directory: string):
   // On Windows, a junction needs no privilege. Other systems ignore the type.
   await symlink(join(ROOT, 'node_modules'), join(directory, 'node_modules'), 'junction');
   for (const [file, contents] of files) await writeFile(join(directory, file), contents);
-  await promisify(execFile)(process.execPath, ['--import', 'tsx', BUNDLER], { cwd: directory });
+  await promisify(execFile)(process.execPath, [BUNDLER], { cwd: directory });
   return resolve(directory, 'dist/kv/cli/main.js');
 }

@@ -3,10 +3,10 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { EXIT } from '../../../src/kv/chaos/report/verdict.js';
-import { readFlags, someOf, valued } from '../../command-line.js';
-import { BROKEN_BUILDS, type BrokenBuild } from './builds.js';
-import { installBrokenBuild } from './install.js';
+import { EXIT } from '../../../src/kv/chaos/report/verdict.ts';
+import { readFlags, someOf, valued } from '../../command-line.ts';
+import { BROKEN_BUILDS, type BrokenBuild } from './builds.ts';
+import { installBrokenBuild } from './install.ts';
 
 const NAMES = BROKEN_BUILDS.map(({ name }) => name);
 const REPORTS = '.tmp/broken-builds';

@@ -1,7 +1,7 @@
 /** Tests the classification of admin responses. */
 import { describe, expect, it } from 'vitest';
-import { type AdminCall, outcomeOf } from '../../../src/kv/chaos/support/admin-call.js';
-import type { RawResponse } from '../../../src/kv/chaos/support/raw-http.js';
+import { type AdminCall, outcomeOf } from '../../../src/kv/chaos/support/admin-call.ts';
+import type { RawResponse } from '../../../src/kv/chaos/support/raw-http.ts';
 
 const CALL: AdminCall = { method: 'DELETE', path: '/v1/admin/nodes/n1' };
 const response = (status: number, body: string, type = 'application/problem+json'): RawResponse => ({

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { FaultDriver } from '../../../src/kv/chaos/drivers/fault-driver.js';
-import { Journal } from '../../../src/kv/chaos/monitor/journal.js';
-import type { ClusterContext } from '../../../src/kv/chaos/nemeses/nemesis.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
+import { FaultDriver } from '../../../src/kv/chaos/drivers/fault-driver.ts';
+import { Journal } from '../../../src/kv/chaos/monitor/journal.ts';
+import type { ClusterContext } from '../../../src/kv/chaos/nemeses/nemesis.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
 
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());

@@ -1,7 +1,7 @@
 /** Tests the final membership check. */
 import { describe, expect, it } from 'vitest';
-import { checkMembership, mergeReports } from '../../../src/kv/chaos/drivers/membership-check.js';
-import { viewOf } from './view-fixtures.js';
+import { checkMembership, mergeReports } from '../../../src/kv/chaos/drivers/membership-check.ts';
+import { viewOf } from './view-fixtures.ts';
 
 const problems = (view: ReturnType<typeof viewOf>, { removed = [] as string[] } = {}) =>
   checkMembership(view, { replicas: 3, removed: new Set(removed) });

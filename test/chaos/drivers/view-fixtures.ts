@@ -1,5 +1,5 @@
 /** ClusterView fixtures. */
-import type { ClusterView } from '../../../src/kv/client/index.js';
+import type { ClusterView } from '../../../src/kv/client/index.ts';
 
 type Shard = ClusterView['shards'][number];
 

@@ -2,11 +2,11 @@ import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { Journal } from '../../../src/kv/chaos/monitor/journal.js';
-import { LogCheck } from '../../../src/kv/chaos/monitor/log-check.js';
-import { NodeLogs } from '../../../src/kv/chaos/testbed/node-logs.js';
-import type { LocalNode } from '../../../src/kv/chaos/testbed/process-cluster.js';
-import { EngineCorruptError } from '../../../src/kv/storage/engine/errors.js';
+import { Journal } from '../../../src/kv/chaos/monitor/journal.ts';
+import { LogCheck } from '../../../src/kv/chaos/monitor/log-check.ts';
+import { NodeLogs } from '../../../src/kv/chaos/testbed/node-logs.ts';
+import type { LocalNode } from '../../../src/kv/chaos/testbed/process-cluster.ts';
+import { EngineCorruptError } from '../../../src/kv/storage/engine/errors.ts';
 
 /** Returns a function that appends text to the log of a node, and returns all violations so far. */
 function follow(damaged: readonly string[] = [], damagedTables: readonly string[] = []) {

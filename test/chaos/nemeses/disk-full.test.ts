@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { DISK_FULL } from '../../../src/kv/chaos/nemeses/disk-full.js';
-import type { FaultContext } from '../../../src/kv/chaos/nemeses/nemesis.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
+import { DISK_FULL } from '../../../src/kv/chaos/nemeses/disk-full.ts';
+import type { FaultContext } from '../../../src/kv/chaos/nemeses/nemesis.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
 
 it('spares the disk of a node that has not joined yet', async () => {
   const filled = new Set<string>();

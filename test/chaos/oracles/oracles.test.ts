@@ -1,10 +1,10 @@
 /** Tests each oracle on valid and invalid histories. */
 import { describe, expect, it } from 'vitest';
-import { checkCounter, checkRepeat } from '../../../src/kv/chaos/checker/counter-oracle.js';
-import type { Operation } from '../../../src/kv/chaos/checker/history.js';
-import { checkScan, type Scan } from '../../../src/kv/chaos/checker/list-oracle.js';
-import { checkScanFreshness } from '../../../src/kv/chaos/checker/scan-freshness-oracle.js';
-import { parseDiagram } from '../../checker/history-diagram.js';
+import { checkCounter, checkRepeat } from '../../../src/kv/chaos/checker/counter-oracle.ts';
+import type { Operation } from '../../../src/kv/chaos/checker/history.ts';
+import { checkScan, type Scan } from '../../../src/kv/chaos/checker/list-oracle.ts';
+import { checkScanFreshness } from '../../../src/kv/chaos/checker/scan-freshness-oracle.ts';
+import { parseDiagram } from '../../checker/history-diagram.ts';
 
 const raised = (operation: Operation, value: string): Operation => ({
   ...operation,

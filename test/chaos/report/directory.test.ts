@@ -1,8 +1,8 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { claimDirectory } from '../../../src/kv/chaos/report/directory.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
+import { claimDirectory } from '../../../src/kv/chaos/report/directory.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 it('moves an earlier report aside, and leaves other files alone', () => {
   const out = temporaryDirectory();

@@ -1,7 +1,7 @@
 /** Tests when a history without violations is too thin to pass. */
 import { expect, it } from 'vitest';
-import { judgeHistories } from '../../../src/kv/chaos/report/judge.js';
-import type { Call } from '../../../src/kv/chaos/workloads/calls.js';
+import { judgeHistories } from '../../../src/kv/chaos/report/judge.ts';
+import type { Call } from '../../../src/kv/chaos/workloads/calls.ts';
 
 const ACTIVE = { fromMs: 0, toMs: 100_000 };
 

@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { RESHARD_KINDS } from '../../../src/kv/chaos/drivers/reshard-driver.js';
-import { NEMESES } from '../../../src/kv/chaos/nemeses/registry.js';
-import { GUARANTEES, outOfReach } from '../../../src/kv/chaos/report/reach.js';
-import { renderRecheck } from '../../../src/kv/chaos/report/terminal.js';
-import { WORKLOADS } from '../../../src/kv/chaos/workloads/registry.js';
+import { RESHARD_KINDS } from '../../../src/kv/chaos/drivers/reshard-driver.ts';
+import { NEMESES } from '../../../src/kv/chaos/nemeses/registry.ts';
+import { GUARANTEES, outOfReach } from '../../../src/kv/chaos/report/reach.ts';
+import { renderRecheck } from '../../../src/kv/chaos/report/terminal.ts';
+import { WORKLOADS } from '../../../src/kv/chaos/workloads/registry.ts';
 
 const ALL_FAULTS = [...NEMESES.map(({ name }) => name), ...RESHARD_KINDS];
 

@@ -2,9 +2,9 @@
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { checkReport } from '../../../src/kv/chaos/index.js';
-import { EXIT } from '../../../src/kv/chaos/report/verdict.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
+import { checkReport } from '../../../src/kv/chaos/index.ts';
+import { EXIT } from '../../../src/kv/chaos/report/verdict.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const REPORT = join(import.meta.dirname, '../../fixtures/chaos-report-0.6.0');
 

@@ -2,15 +2,15 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { HistoryRecorder } from '../../../src/kv/chaos/checker/history.js';
-import type { FaultSpan } from '../../../src/kv/chaos/monitor/journal.js';
-import { readReport, writeReport } from '../../../src/kv/chaos/report/files.js';
-import { judgeHistories } from '../../../src/kv/chaos/report/judge.js';
-import type { RunRecord } from '../../../src/kv/chaos/report/run-record.js';
-import { summarize } from '../../../src/kv/chaos/report/summary.js';
-import { renderSummary } from '../../../src/kv/chaos/report/terminal.js';
-import { PLAIN } from '../../../src/kv/chaos/workloads/plain.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
+import { HistoryRecorder } from '../../../src/kv/chaos/checker/history.ts';
+import type { FaultSpan } from '../../../src/kv/chaos/monitor/journal.ts';
+import { readReport, writeReport } from '../../../src/kv/chaos/report/files.ts';
+import { judgeHistories } from '../../../src/kv/chaos/report/judge.ts';
+import type { RunRecord } from '../../../src/kv/chaos/report/run-record.ts';
+import { summarize } from '../../../src/kv/chaos/report/summary.ts';
+import { renderSummary } from '../../../src/kv/chaos/report/terminal.ts';
+import { PLAIN } from '../../../src/kv/chaos/workloads/plain.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const RUN_MS = 30_000;
 const KILL: FaultSpan = {

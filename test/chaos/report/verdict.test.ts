@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import type { Outcome } from '../../../src/kv/chaos/report/run-record.js';
-import { EXIT, verdictOf } from '../../../src/kv/chaos/report/verdict.js';
+import type { Outcome } from '../../../src/kv/chaos/report/run-record.ts';
+import { EXIT, verdictOf } from '../../../src/kv/chaos/report/verdict.ts';
 
 const findings = [{ workload: 'register', message: 'key k is not linearizable', atMs: null, operations: [] }];
 const crashes = [{ atMs: 1, text: 'n2 ended (exit code 1)' }];

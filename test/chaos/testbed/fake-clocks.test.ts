@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, it, onTestFinished } from 'vitest';
-import { FakeClocks, findFaketime } from '../../../src/kv/chaos/testbed/fake-clocks.js';
+import { FakeClocks, findFaketime } from '../../../src/kv/chaos/testbed/fake-clocks.ts';
 
 it('leaves the offset file that a node has opened intact when the clock is set', () => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-clocks-'));

@@ -1,13 +1,13 @@
 /** Shows that the checkers of the harness's own workloads accept valid histories and can fail. */
 import { describe, expect, it } from 'vitest';
-import { HistoryRecorder } from '../../../src/kv/chaos/checker/history.js';
-import type { Call } from '../../../src/kv/chaos/workloads/calls.js';
-import { checkWorkload } from '../../../src/kv/chaos/workloads/check.js';
-import { DATASET } from '../../../src/kv/chaos/workloads/dataset.js';
-import { LOCKS } from '../../../src/kv/chaos/workloads/locks/workload.js';
-import { PLAIN } from '../../../src/kv/chaos/workloads/plain.js';
-import { RETRIES } from '../../../src/kv/chaos/workloads/retries.js';
-import type { Workload } from '../../../src/kv/chaos/workloads/workload.js';
+import { HistoryRecorder } from '../../../src/kv/chaos/checker/history.ts';
+import type { Call } from '../../../src/kv/chaos/workloads/calls.ts';
+import { checkWorkload } from '../../../src/kv/chaos/workloads/check.ts';
+import { DATASET } from '../../../src/kv/chaos/workloads/dataset.ts';
+import { LOCKS } from '../../../src/kv/chaos/workloads/locks/workload.ts';
+import { PLAIN } from '../../../src/kv/chaos/workloads/plain.ts';
+import { RETRIES } from '../../../src/kv/chaos/workloads/retries.ts';
+import type { Workload } from '../../../src/kv/chaos/workloads/workload.ts';
 
 /** Returns the first violation of calls that follow each other, with the positions of its evidence. */
 function firstViolation(workload: Workload, parts: readonly Partial<Call>[]): string | null {

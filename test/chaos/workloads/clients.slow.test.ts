@@ -1,8 +1,8 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { createClient } from '../../../src/kv/chaos/workloads/clients.js';
-import type { WorkloadContext } from '../../../src/kv/chaos/workloads/workload.js';
-import type { HttpSend } from '../../../src/kv/client/index.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
+import { createClient } from '../../../src/kv/chaos/workloads/clients.ts';
+import type { WorkloadContext } from '../../../src/kv/chaos/workloads/workload.ts';
+import type { HttpSend } from '../../../src/kv/client/index.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
 
 const ENDPOINTS = ['http://127.0.0.1:7001', 'http://127.0.0.1:7002'];
 

@@ -3,13 +3,13 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { Journal } from '../../../src/kv/chaos/monitor/journal.js';
-import { APPEND } from '../../../src/kv/chaos/workloads/append.js';
-import { checkWorkload } from '../../../src/kv/chaos/workloads/check.js';
-import { COUNTER } from '../../../src/kv/chaos/workloads/counter.js';
-import { REGISTER } from '../../../src/kv/chaos/workloads/register.js';
-import { WorkloadSet } from '../../../src/kv/chaos/workloads/workload-set.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
+import { Journal } from '../../../src/kv/chaos/monitor/journal.ts';
+import { APPEND } from '../../../src/kv/chaos/workloads/append.ts';
+import { checkWorkload } from '../../../src/kv/chaos/workloads/check.ts';
+import { COUNTER } from '../../../src/kv/chaos/workloads/counter.ts';
+import { REGISTER } from '../../../src/kv/chaos/workloads/register.ts';
+import { WorkloadSet } from '../../../src/kv/chaos/workloads/workload-set.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
 
 let writes = 0;
 

@@ -1,7 +1,7 @@
 /** The chart's backup pods and their token. */
 import { beforeEach, expect, test } from 'vitest';
-import { find, hasHelm, type Manifest, render } from './chart.js';
-import { renderUpgrade } from './upgrade.js';
+import { find, hasHelm, type Manifest, render } from './chart.ts';
+import { renderUpgrade } from './upgrade.ts';
 
 const CONTINUOUS = { enabled: true, target: 's3://bucket/path' };
 const SCHEDULED = { ...CONTINUOUS, schedule: '0 2 * * *' };

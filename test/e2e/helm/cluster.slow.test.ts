@@ -3,10 +3,10 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeEach, describe, expect, test } from 'vitest';
-import { until } from '../../../src/kv/chaos/support/until.js';
-import type { ClusterView } from '../../../src/kv/client/index.js';
-import { find, hasHelm, type Manifest, render } from './chart.js';
-import { LocalPod } from './local-pod.js';
+import { until } from '../../../src/kv/chaos/support/until.ts';
+import type { ClusterView } from '../../../src/kv/client/index.ts';
+import { find, hasHelm, type Manifest, render } from './chart.ts';
+import { LocalPod } from './local-pod.ts';
 
 const WAIT_MS = 90_000;
 const VALUES = { config: { limits: { value_bytes: 2_097_152 } }, backup: { enabled: true, claimName: 'backups' } };

@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeEach, expect, test } from 'vitest';
-import { loadNodeConfig } from '../../../src/kv/config/config.js';
-import { find, hasHelm, render } from './chart.js';
+import { loadNodeConfig } from '../../../src/kv/config/config.ts';
+import { find, hasHelm, render } from './chart.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'quorate-'));
 afterAll(() => rmSync(dir, { recursive: true }));

@@ -18,10 +18,10 @@ import {
 import { get } from 'node:https';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import { until } from '../../../src/kv/chaos/support/until.js';
-import { nodeEnvironment } from '../support/local-cluster.js';
-import { PROGRAM } from '../support/program.js';
-import { type Container, find, type Manifest, type PodSpec, type ProbeName, type VolumeSource } from './chart.js';
+import { until } from '../../../src/kv/chaos/support/until.ts';
+import { nodeEnvironment } from '../support/local-cluster.ts';
+import { PROGRAM } from '../support/program.ts';
+import { type Container, find, type Manifest, type PodSpec, type ProbeName, type VolumeSource } from './chart.ts';
 
 const SUBNET = `127.${1 + (process.pid % 250)}.0`;
 const PROBE_INTERVAL_MS = 200;

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { beforeEach, expect, test } from 'vitest';
 import { parse } from 'yaml';
 import manifest from '../../../package.json' with { type: 'json' };
-import { find, hasHelm, helm, render } from './chart.js';
+import { find, hasHelm, helm, render } from './chart.ts';
 
 const EXTRAS = {
   serviceMonitor: { enabled: true, labels: { release: 'prometheus' } },

@@ -5,8 +5,8 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { promisify } from 'node:util';
 import { parseAllDocuments } from 'yaml';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
-import { CHART, type Manifest } from './chart.js';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { CHART, type Manifest } from './chart.ts';
 
 const KINDS = {
   v1: ['ConfigMap', 'Secret', 'Service', 'ServiceAccount'],

@@ -1,6 +1,6 @@
 /** How the chart finds a pod's zone. cluster.slow.test.ts and test/kubernetes check that the zone reaches the cluster. */
 import { beforeEach, expect, test } from 'vitest';
-import { find, hasHelm, render } from './chart.js';
+import { find, hasHelm, render } from './chart.ts';
 
 beforeEach(({ skip }) => skip(!hasHelm, 'helm is not installed'));
 

@@ -3,9 +3,9 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, request, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { pipeline } from 'node:stream';
-import type { ErrorCode } from '../../../src/kv/api/errors.js';
-import { problemResponse } from '../../../src/kv/server/http/server/response.js';
-import type { LocalNode } from '../support/local-cluster.js';
+import type { ErrorCode } from '../../../src/kv/api/errors.ts';
+import { problemResponse } from '../../../src/kv/server/http/server/response.ts';
+import type { LocalNode } from '../support/local-cluster.ts';
 
 const STREAM = { 'Content-Type': 'text/event-stream; charset=utf-8' };
 

@@ -4,8 +4,8 @@ import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { LocalCluster, until } from '../support/local-cluster.js';
-import { FaultyProxy } from './faulty-proxy.js';
+import { LocalCluster, until } from '../support/local-cluster.ts';
+import { FaultyProxy } from './faulty-proxy.ts';
 
 const PYTHON = process.env['E2E_PYTHON'] ?? 'python3';
 const EXAMPLES = join(import.meta.dirname, '../../../examples');

@@ -3,11 +3,11 @@ import { spawnSync } from 'node:child_process';
 import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { cleanEnvironment } from '../../kv/cli/run-cli.js';
-import { Child } from '../../support/child.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
-import { DEV_OFFSETS, freePortWith } from '../support/ports.js';
-import { ROOT } from '../support/project.js';
+import { cleanEnvironment } from '../../kv/cli/run-cli.ts';
+import { Child } from '../../support/child.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { DEV_OFFSETS, freePortWith } from '../support/ports.ts';
+import { ROOT } from '../support/project.ts';
 
 const SCENARIO = 'test/e2e/platforms/scenario.mjs';
 const WINDOWS_NODE = process.env['E2E_WINDOWS_NODE'] ?? join(ROOT, '.tmp/ci-tools/node-windows/node.exe');

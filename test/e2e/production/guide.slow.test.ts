@@ -10,9 +10,9 @@ import { chmodSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from '
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
-import type { ClusterView } from '../../../src/kv/api/index.js';
-import { PROGRAM } from '../support/program.js';
-import { Project, ROOT } from '../support/project.js';
+import type { ClusterView } from '../../../src/kv/api/index.ts';
+import { PROGRAM } from '../support/program.ts';
+import { Project, ROOT } from '../support/project.ts';
 
 const succeeds = (command: string): boolean => spawnSync('bash', ['-c', command]).status === 0;
 

@@ -5,15 +5,15 @@
 import { createHash } from 'node:crypto';
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished } from 'vitest';
-import { encodeCommand, type Resp, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import type { Command } from '../../../src/kv/redis/commands/definition.js';
-import { COMMANDS, findCommand } from '../../../src/kv/redis/commands/table.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { hasValkey, NEEDS_VALKEY, startValkey, type Valkey } from '../../support/valkey.js';
-import { LocalCluster } from '../support/local-cluster.js';
-import { ALL_KEYS, type Args, PATTERNS, RandomCommands } from './random-commands.js';
-import { LUA_LIBRARIES, RandomLua, scriptFor } from './random-lua.js';
-import { allOf, type Matcher, matcherOf, scriptMatcherOf } from './same-reply.js';
+import { encodeCommand, type Resp, RespClient } from '../../../src/kv/chaos/support/resp-client.ts';
+import type { Command } from '../../../src/kv/redis/commands/definition.ts';
+import { COMMANDS, findCommand } from '../../../src/kv/redis/commands/table.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { hasValkey, NEEDS_VALKEY, startValkey, type Valkey } from '../../support/valkey.ts';
+import { LocalCluster } from '../support/local-cluster.ts';
+import { ALL_KEYS, type Args, PATTERNS, RandomCommands } from './random-commands.ts';
+import { LUA_LIBRARIES, RandomLua, scriptFor } from './random-lua.ts';
+import { allOf, type Matcher, matcherOf, scriptMatcherOf } from './same-reply.ts';
 
 const SEQUENCES = Number(process.env['QUORATE_E2E_SEQUENCES'] ?? 64);
 const FIRST_SEED = Number(process.env['QUORATE_E2E_SEED'] ?? 0);

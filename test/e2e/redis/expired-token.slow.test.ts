@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import { QuorateClient } from '../../../src/kv/client/index.js';
-import { clusterForTest } from '../support/test-cluster.js';
+import { RespClient } from '../../../src/kv/chaos/support/resp-client.ts';
+import { QuorateClient } from '../../../src/kv/client/index.ts';
+import { clusterForTest } from '../support/test-cluster.ts';
 
 /** What each kind of connection sends first, and then all the time. */
 const KINDS = {

@@ -1,8 +1,8 @@
 /** Generates extreme calls of every command from the command table and the syntax, so that new commands are covered. */
-import type { Command } from '../../../src/kv/redis/commands/definition.js';
-import { SYNTAX } from '../../../src/kv/redis/commands/syntax.js';
-import { requestBytesMax } from '../../../src/kv/redis/keyspace/limits.js';
-import { replyBytes } from '../../../src/kv/redis/protocol/reply.js';
+import type { Command } from '../../../src/kv/redis/commands/definition.ts';
+import { SYNTAX } from '../../../src/kv/redis/commands/syntax.ts';
+import { requestBytesMax } from '../../../src/kv/redis/keyspace/limits.ts';
+import { replyBytes } from '../../../src/kv/redis/protocol/reply.ts';
 
 export type Call = readonly string[];
 

@@ -1,12 +1,12 @@
 /** Sends every command and every Lua function extreme arguments. No node may stop, and no leader may change. */
 import { readFileSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { encodeCommand, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import { QuorateClient } from '../../../src/kv/client/index.js';
-import { COMMANDS, findCommand } from '../../../src/kv/redis/commands/table.js';
-import { LIBRARY } from '../../../src/kv/redis/scripts/lua-library.js';
-import { LocalCluster, until } from '../support/local-cluster.js';
-import { blockOf, type Call, extremeCalls, FIXTURES, times } from './extreme-commands.js';
+import { encodeCommand, RespClient } from '../../../src/kv/chaos/support/resp-client.ts';
+import { QuorateClient } from '../../../src/kv/client/index.ts';
+import { COMMANDS, findCommand } from '../../../src/kv/redis/commands/table.ts';
+import { LIBRARY } from '../../../src/kv/redis/scripts/lua-library.ts';
+import { LocalCluster, until } from '../support/local-cluster.ts';
+import { blockOf, type Call, extremeCalls, FIXTURES, times } from './extreme-commands.ts';
 
 /** The size of the generated requests. Trying the full size with every command would take half an hour. */
 const SAMPLE_BYTES = 262_144;

@@ -1,9 +1,9 @@
 /** 32 connections on three nodes increment one key through a script, while shards split and merge and leaders die. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { type Resp, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import { LocalCluster, type LocalNode, until } from '../support/local-cluster.js';
-import { startReshard, waitForPlan } from '../support/resharding.js';
+import { type Resp, RespClient } from '../../../src/kv/chaos/support/resp-client.ts';
+import { LocalCluster, type LocalNode, until } from '../support/local-cluster.ts';
+import { startReshard, waitForPlan } from '../support/resharding.ts';
 
 const SCRIPT = "local n = (redis.call('GET', KEYS[1]) or 0) + 1; redis.call('SET', KEYS[1], n); return n";
 const CONNECTIONS = 32;

@@ -1,9 +1,9 @@
 /** Collections at the highest value limit, which take longer to decode than an election timeout. */
 import { expect, it, onTestFinished } from 'vitest';
-import { COLLECTION_CONTENT_TYPES, encodeItems } from '../../../src/kv/api/format/collection-codec.js';
-import { RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import { clusterForTest } from '../support/test-cluster.js';
-import { times } from './extreme-commands.js';
+import { COLLECTION_CONTENT_TYPES, encodeItems } from '../../../src/kv/api/format/collection-codec.ts';
+import { RespClient } from '../../../src/kv/chaos/support/resp-client.ts';
+import { clusterForTest } from '../support/test-cluster.ts';
+import { times } from './extreme-commands.ts';
 
 const MEMBERS = 1_500_000;
 

@@ -2,8 +2,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import { Redis } from 'ioredis';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { pidOf, watchMemory } from '../../bench/support/process-usage.js';
-import { LocalCluster } from '../support/local-cluster.js';
+import { pidOf, watchMemory } from '../../bench/support/process-usage.ts';
+import { LocalCluster } from '../support/local-cluster.ts';
 
 const MIB = 2 ** 20;
 const MEMORY_BYTES = 512 * MIB;

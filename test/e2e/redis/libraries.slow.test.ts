@@ -18,12 +18,12 @@ import { createClient, createClientPool, WatchError } from 'redis';
 import { Semaphore } from 'redis-semaphore';
 import Redlock from 'redlock';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
-import { encodeCommand } from '../../../src/kv/chaos/support/resp-client.js';
-import { QuorateClient } from '../../../src/kv/client/index.js';
-import { hasValkey, NEEDS_VALKEY } from '../../support/valkey.js';
-import { type Balancer, balancerForTest } from '../support/balancer.js';
-import { LocalCluster } from '../support/local-cluster.js';
-import { freePorts } from '../support/ports.js';
+import { encodeCommand } from '../../../src/kv/chaos/support/resp-client.ts';
+import { QuorateClient } from '../../../src/kv/client/index.ts';
+import { hasValkey, NEEDS_VALKEY } from '../../support/valkey.ts';
+import { type Balancer, balancerForTest } from '../support/balancer.ts';
+import { LocalCluster } from '../support/local-cluster.ts';
+import { freePorts } from '../support/ports.ts';
 
 declare module 'express-session' {
   interface SessionData {

@@ -5,12 +5,12 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { afterAll, afterEach, beforeAll, expect, it, onTestFinished, type TestContext } from 'vitest';
-import { bothWays } from '../../../src/kv/chaos/network/links.js';
-import { ProxyLinks } from '../../../src/kv/chaos/network/proxy-links.js';
-import { OK, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { LocalCluster, until } from '../support/local-cluster.js';
-import { freePorts } from '../support/ports.js';
+import { bothWays } from '../../../src/kv/chaos/network/links.ts';
+import { ProxyLinks } from '../../../src/kv/chaos/network/proxy-links.ts';
+import { OK, RespClient } from '../../../src/kv/chaos/support/resp-client.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { LocalCluster, until } from '../support/local-cluster.ts';
+import { freePorts } from '../support/ports.ts';
 
 const run = promisify(execFile);
 const CUT_MS = 9_000;

@@ -1,7 +1,7 @@
 /** The cause that an overloaded node gives for rejecting a command. */
 import { expect, it } from 'vitest';
-import { RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import { clusterForTest } from '../support/test-cluster.js';
+import { RespClient } from '../../../src/kv/chaos/support/resp-client.ts';
+import { clusterForTest } from '../support/test-cluster.ts';
 
 it('does not blame memory for small writes that wait for earlier ones', async () => {
   const cluster = await clusterForTest({ nodes: 2, shards: 1, redis: true });

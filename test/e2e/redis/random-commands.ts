@@ -1,5 +1,5 @@
 /** Generates the commands of the differential test, mostly valid ones on a few keys, and often with one flaw. */
-import type { SeededRandom } from '../../../src/seeded-random.js';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
 
 export type Args = readonly string[];
 /** One or several arguments. */

@@ -1,5 +1,5 @@
 /** Generates calls of Lua's libraries for the differential test. Most are valid, and many use numbers beyond 32 bits. */
-import type { SeededRandom } from '../../../src/seeded-random.js';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
 
 export const LUA_LIBRARIES = ['struct', 'cjson', 'cmsgpack', 'bit', 'string', 'table', 'math', 'base'] as const;
 

@@ -7,10 +7,10 @@ import { Redis } from 'ioredis';
 import { createClient, SocketClosedUnexpectedlyError } from 'redis';
 import Redlock from 'redlock';
 import { expect, it, onTestFinished } from 'vitest';
-import { RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import { until } from '../../../src/kv/chaos/support/until.js';
-import { balancerForTest } from '../support/balancer.js';
-import { clusterForTest } from '../support/test-cluster.js';
+import { RespClient } from '../../../src/kv/chaos/support/resp-client.ts';
+import { until } from '../../../src/kv/chaos/support/until.ts';
+import { balancerForTest } from '../support/balancer.ts';
+import { clusterForTest } from '../support/test-cluster.ts';
 
 const PYTHON = process.env['E2E_PYTHON'] ?? 'python3';
 const LOCK_MS = 600_000;

@@ -1,8 +1,8 @@
 /** Decides whether a reply of Quorate matches Valkey's. They must be identical, except where this module says otherwise. */
 import { isDeepStrictEqual } from 'node:util';
-import { MAX_EXPIRES_AT_MS } from '../../../src/kv/api/limits/cluster-limits.js';
-import type { Resp } from '../../../src/kv/chaos/support/resp-client.js';
-import { ABSOLUTE_FROM_MS, type Args, TTL_STEP_MS } from './random-commands.js';
+import { MAX_EXPIRES_AT_MS } from '../../../src/kv/api/limits/cluster-limits.ts';
+import type { Resp } from '../../../src/kv/chaos/support/resp-client.ts';
+import { ABSOLUTE_FROM_MS, type Args, TTL_STEP_MS } from './random-commands.ts';
 
 export type Matcher = (ours: Resp, valkeys: Resp) => boolean;
 

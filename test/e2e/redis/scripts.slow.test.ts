@@ -1,8 +1,8 @@
 /** Scripts on a real cluster: the cache, blocks, grants, and what an endless script does to others. */
 import { createHash } from 'node:crypto';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
-import { OK, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import { startCluster } from '../support/embedded.js';
+import { OK, RespClient } from '../../../src/kv/chaos/support/resp-client.ts';
+import { startCluster } from '../support/embedded.ts';
 
 const cluster = await startCluster({ nodes: 2, secure: true });
 afterAll(() => cluster.close());

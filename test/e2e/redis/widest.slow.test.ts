@@ -2,10 +2,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { expect, it, onTestFinished } from 'vitest';
-import { OK, type Resp, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import { QuorateClient } from '../../../src/kv/client/index.js';
-import { pidOf, watchMemory } from '../../bench/support/process-usage.js';
-import { clusterForTest } from '../support/test-cluster.js';
+import { OK, type Resp, RespClient } from '../../../src/kv/chaos/support/resp-client.ts';
+import { QuorateClient } from '../../../src/kv/client/index.ts';
+import { pidOf, watchMemory } from '../../bench/support/process-usage.ts';
+import { clusterForTest } from '../support/test-cluster.ts';
 
 const MEMORY_BYTES = 512 * 2 ** 20;
 const VALUE = 'v'.repeat(100);

@@ -1,10 +1,10 @@
 /** What the script that makes a data fixture and the test that reads it have in common. */
 import { join } from 'node:path';
-import { setAccess } from '../../../src/kv/chaos/support/raw-http.js';
-import { RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import { QuorateClient } from '../../../src/kv/client/index.js';
-import { keysNamed } from '../support/keys.js';
-import { LocalCluster, type LocalClusterOptions } from '../support/local-cluster.js';
+import { setAccess } from '../../../src/kv/chaos/support/raw-http.ts';
+import { RespClient } from '../../../src/kv/chaos/support/resp-client.ts';
+import { QuorateClient } from '../../../src/kv/client/index.ts';
+import { keysNamed } from '../support/keys.ts';
+import { LocalCluster, type LocalClusterOptions } from '../support/local-cluster.ts';
 
 export const FIXTURES = join(import.meta.dirname, '../../fixtures');
 /** The content of `root.token`. A node does not store it. */

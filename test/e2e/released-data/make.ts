@@ -5,11 +5,11 @@ import { randomBytes } from 'node:crypto';
 import { cpSync, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import root from '../../../package.json' with { type: 'json' };
-import { jsonOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
-import { until } from '../../../src/kv/chaos/support/until.js';
-import { runCli } from '../../kv/cli/run-cli.js';
-import { startFollower } from '../support/follower.js';
-import { countShared } from '../support/shared-commits.js';
+import { jsonOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.ts';
+import { until } from '../../../src/kv/chaos/support/until.ts';
+import { runCli } from '../../kv/cli/run-cli.ts';
+import { startFollower } from '../support/follower.ts';
+import { countShared } from '../support/shared-commits.ts';
 import {
   ALL_BYTES,
   binaryKey,
@@ -30,7 +30,7 @@ import {
   writeLevel5Once,
   writeOnce,
   writeToHeldLock,
-} from './fixture.js';
+} from './fixture.ts';
 
 const OUT = join(FIXTURES, `data-${root.version}`);
 assert(!existsSync(OUT), `${OUT} exists, and the fixture of a release must never change`);

@@ -3,8 +3,8 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { followerForTest } from '../support/test-cluster.js';
-import { RELEASED } from './released.js';
+import { followerForTest } from '../support/test-cluster.ts';
+import { RELEASED } from './released.ts';
 
 describe.each(RELEASED)('$name', ({ directory, facts, isOldest, isNewest, start }) => {
   // This is not about a format, so the lowest and the highest feature level are enough. CI rejects a skipped test.

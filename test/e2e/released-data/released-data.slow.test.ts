@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { jsonOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
+import { jsonOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.ts';
 import {
   ALL_BYTES,
   binaryKey,
@@ -23,8 +23,8 @@ import {
   writeLevel5Once,
   writeOnce,
   writeToHeldLock,
-} from './fixture.js';
-import { RELEASED } from './released.js';
+} from './fixture.ts';
+import { RELEASED } from './released.ts';
 
 const HOUR_MS = 3_600_000;
 

@@ -2,9 +2,9 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
-import { runCli } from '../../kv/cli/run-cli.js';
-import type { LocalClusterOptions } from '../support/local-cluster.js';
-import { type Facts, FIXTURES, ROOT_TOKEN, startFixtureCluster } from './fixture.js';
+import { runCli } from '../../kv/cli/run-cli.ts';
+import type { LocalClusterOptions } from '../support/local-cluster.ts';
+import { type Facts, FIXTURES, ROOT_TOKEN, startFixtureCluster } from './fixture.ts';
 
 /**
  * Downtime counts towards TTLs, and idempotency records and history last only minutes. The wall clocks of the nodes and

@@ -3,7 +3,7 @@
  * an `AttackOrder`, to which it responds once it has connected. It responds to the second with an `AttackReport`.
  */
 import { connect, createSecureContext, type SecureContext } from 'node:tls';
-import { ATTACKS, type Attack, type AttackOrder, type AttackReport } from './attacks.js';
+import { ATTACKS, type Attack, type AttackOrder, type AttackReport } from './attacks.ts';
 
 const RECONNECT_MS = 500;
 /** Distinct requests. More would only slow the start. */

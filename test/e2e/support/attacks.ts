@@ -1,6 +1,6 @@
 /** What a hostile client sends. attacker.ts opens the connections, in a process of its own. */
-import { CursorCodec, endOfEntry } from '../../../src/kv/api/watch/watch-cursor.js';
-import { encodeCommand } from '../../../src/kv/chaos/support/resp-client.js';
+import { CursorCodec, endOfEntry } from '../../../src/kv/api/watch/watch-cursor.ts';
+import { encodeCommand } from '../../../src/kv/chaos/support/resp-client.ts';
 
 const MIB = 1_048_576;
 /** The keys `big/0`, `big/1` and so on hold 1 MiB each. */

@@ -2,8 +2,8 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { onTestFinished } from 'vitest';
-import { rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
-import type { LocalCluster, LocalNode } from './local-cluster.js';
+import { rawRequest } from '../../../src/kv/chaos/support/raw-http.ts';
+import type { LocalCluster, LocalNode } from './local-cluster.ts';
 
 const CHECK_MS = 500;
 

@@ -1,11 +1,11 @@
 /** Checks a cluster's final state against a recorded history, for lost writes and linearizability. */
 
-import type { HistoryRecorder, Operation } from '../../../src/kv/chaos/checker/history.js';
-import { checkLinearizable } from '../../../src/kv/chaos/checker/linearizability.js';
-import { registerModel } from '../../../src/kv/chaos/checker/register-model.js';
-import { accessOf } from '../../../src/kv/chaos/support/raw-http.js';
-import { QuorateClient } from '../../../src/kv/client/index.js';
-import { runOnEach } from './load.js';
+import type { HistoryRecorder, Operation } from '../../../src/kv/chaos/checker/history.ts';
+import { checkLinearizable } from '../../../src/kv/chaos/checker/linearizability.ts';
+import { registerModel } from '../../../src/kv/chaos/checker/register-model.ts';
+import { accessOf } from '../../../src/kv/chaos/support/raw-http.ts';
+import { QuorateClient } from '../../../src/kv/client/index.ts';
+import { runOnEach } from './load.ts';
 
 export interface LastSeen {
   readonly revision: number;

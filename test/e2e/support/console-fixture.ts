@@ -1,10 +1,10 @@
 /** The set-up that the tests of the web console share. */
 import type { Browser } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, expect } from 'vitest';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { launchBrowser } from './browser.js';
-import { ConsoleTab } from './console-tab.js';
-import { LocalCluster } from './local-cluster.js';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import { launchBrowser } from './browser.ts';
+import { ConsoleTab } from './console-tab.ts';
+import { LocalCluster } from './local-cluster.ts';
 
 export let cluster: LocalCluster;
 export let client: QuorateClient;

@@ -2,8 +2,8 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { until } from '../../../src/kv/chaos/support/until.js';
-import { PROGRAM } from './program.js';
+import { until } from '../../../src/kv/chaos/support/until.ts';
+import { PROGRAM } from './program.ts';
 
 export interface ReportedPoint {
   readonly created: string;

@@ -1,6 +1,6 @@
 /** Generates keys that belong to given slots or shards, and works through them. */
-import { parseSlots, slotOfKey } from '../../../src/shardctrl/index.js';
-import type { LocalCluster } from './local-cluster.js';
+import { parseSlots, slotOfKey } from '../../../src/shardctrl/index.ts';
+import type { LocalCluster } from './local-cluster.ts';
 
 /** `prefix0`, `prefix1`, … */
 export const keysNamed = (prefix: string, count: number): string[] =>

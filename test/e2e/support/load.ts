@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Answer, HistoryRecorder, type OperationKind } from '../../../src/kv/chaos/checker/history.js';
+import { type Answer, HistoryRecorder, type OperationKind } from '../../../src/kv/chaos/checker/history.ts';
 import {
   codeOf,
   jsonOf,
@@ -12,10 +12,10 @@ import {
   NoResponseError,
   type RawResponse,
   rawRequest,
-} from '../../../src/kv/chaos/support/raw-http.js';
-import { until } from '../../../src/kv/chaos/support/until.js';
-import { OutcomeUnknown, QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
-import { forEachKey } from './keys.js';
+} from '../../../src/kv/chaos/support/raw-http.ts';
+import { until } from '../../../src/kv/chaos/support/until.ts';
+import { OutcomeUnknown, QuorateClient, QuorateError } from '../../../src/kv/client/index.ts';
+import { forEachKey } from './keys.ts';
 
 export interface LoadOptions {
   readonly endpoints: readonly string[];

@@ -2,8 +2,8 @@
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Access, setAccess } from '../../../src/kv/chaos/support/raw-http.js';
-import { until } from '../../../src/kv/chaos/support/until.js';
+import { type Access, setAccess } from '../../../src/kv/chaos/support/raw-http.ts';
+import { until } from '../../../src/kv/chaos/support/until.ts';
 import {
   type LocalNode,
   type NodeAddresses,
@@ -12,19 +12,19 @@ import {
   type ProcessClusterOptions,
   probe,
   READY_MS,
-} from '../../../src/kv/chaos/testbed/process-cluster.js';
-import { ALLOCATOR_VARIABLES, NODE_FLAGS } from '../../../src/kv/cli/node/runtime-flags.js';
-import { type MapView, QuorateClient, type QuorateClientOptions } from '../../../src/kv/client/index.js';
-import type { LocalSecurity } from '../../../src/kv/config/tls/cert-directory.js';
-import { freePorts } from './ports.js';
-import { PROGRAM } from './program.js';
+} from '../../../src/kv/chaos/testbed/process-cluster.ts';
+import { ALLOCATOR_VARIABLES, NODE_FLAGS } from '../../../src/kv/cli/node/runtime-flags.ts';
+import { type MapView, QuorateClient, type QuorateClientOptions } from '../../../src/kv/client/index.ts';
+import type { LocalSecurity } from '../../../src/kv/config/tls/cert-directory.ts';
+import { freePorts } from './ports.ts';
+import { PROGRAM } from './program.ts';
 
-export { until } from '../../../src/kv/chaos/support/until.js';
+export { until } from '../../../src/kv/chaos/support/until.ts';
 export {
   type LocalNode,
   type NodeLaunch,
   nodeEnvironment,
-} from '../../../src/kv/chaos/testbed/process-cluster.js';
+} from '../../../src/kv/chaos/testbed/process-cluster.ts';
 
 /** The default `addresses` are free ports on 127.0.0.1. */
 export interface LocalClusterOptions extends Partial<Omit<ProcessClusterOptions, 'program' | 'secureNodes'>> {

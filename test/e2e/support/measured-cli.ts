@@ -1,5 +1,5 @@
 /** Runs the built CLI, and measures its time and peak memory. */
-import { runCli } from '../../kv/cli/run-cli.js';
+import { runCli } from '../../kv/cli/run-cli.ts';
 
 /** `maxRSS` of `resourceUsage` would include the memory of the parent process at the time of the fork. */
 const PRINT_PEAK = `process.on('exit', () => console.error(

@@ -1,7 +1,7 @@
 /** Small file systems in a private mount namespace, which requires root. */
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
 import { appendFileSync } from 'node:fs';
-import { isDiskFull } from '../../../src/raft/index.js';
+import { isDiskFull } from '../../../src/raft/index.ts';
 
 export const MAY_MOUNT = spawnSync('unshare', ['-m', 'mount', '-t', 'tmpfs', 'probe', '/mnt']).status === 0;
 

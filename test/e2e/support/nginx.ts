@@ -4,10 +4,10 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
-import { rawRequest, setAccess } from '../../../src/kv/chaos/support/raw-http.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
-import { type LocalCluster, until } from './local-cluster.js';
-import { freePorts } from './ports.js';
+import { rawRequest, setAccess } from '../../../src/kv/chaos/support/raw-http.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { type LocalCluster, until } from './local-cluster.ts';
+import { freePorts } from './ports.ts';
 
 const GUIDE = join(import.meta.dirname, '../../../docs/operators/deployment.md');
 const UNIT_MS = { s: 1_000, m: 60_000, h: 3_600_000 } as const;

@@ -1,10 +1,10 @@
 /** Keeps sending HTTP and Redis requests of every kind to the given nodes, without retries. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { onTestFinished } from 'vitest';
-import { rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
-import { RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import { type PlainConnection, plainRequests } from '../../workloads/plain-requests.js';
-import type { LocalNode } from './local-cluster.js';
+import { rawRequest } from '../../../src/kv/chaos/support/raw-http.ts';
+import { RespClient } from '../../../src/kv/chaos/support/resp-client.ts';
+import { type PlainConnection, plainRequests } from '../../workloads/plain-requests.ts';
+import type { LocalNode } from './local-cluster.ts';
 
 const PAUSE_MS = 250;
 

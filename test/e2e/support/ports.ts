@@ -1,5 +1,5 @@
 /** Allocates ports for test clusters, from a separate range per vitest worker. Callers must handle EADDRINUSE. */
-import { PortRange } from '../../../src/kv/chaos/support/ports.js';
+import { PortRange } from '../../../src/kv/chaos/support/ports.ts';
 
 const FIRST = 11_000;
 const RANGE_PORTS = 2_500;

@@ -25,7 +25,7 @@ export class Project {
 
   /** Writes the files of a release to the project's `release/`. Uses the current build, which other tests are running. */
   async pack(): Promise<void> {
-    await this.run(join(ROOT, 'node_modules/.bin/tsx'), join(ROOT, 'deploy/build/pack.ts'), 'release');
+    await this.run(process.execPath, join(ROOT, 'deploy/build/pack.ts'), 'release');
   }
 
   tarball(name: string): string {

@@ -5,9 +5,9 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse, stringify } from 'yaml';
-import { readRepositoryFile } from '../../support/repository.js';
-import type { LocalCluster } from './local-cluster.js';
-import { freePorts } from './ports.js';
+import { readRepositoryFile } from '../../support/repository.ts';
+import type { LocalCluster } from './local-cluster.ts';
+import { freePorts } from './ports.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 

@@ -1,10 +1,10 @@
 /** Starts and follows plans on a real cluster, and audits the shard maps that they produce. */
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import type { MapView, PlanView } from '../../../src/kv/client/index.js';
-import { SLOT_COUNT } from '../../../src/shardctrl/index.js';
-import { slotsOf } from './keys.js';
-import { type LocalCluster, until } from './local-cluster.js';
+import type { MapView, PlanView } from '../../../src/kv/client/index.ts';
+import { SLOT_COUNT } from '../../../src/shardctrl/index.ts';
+import { slotsOf } from './keys.ts';
+import { type LocalCluster, until } from './local-cluster.ts';
 
 /** Only ends a wait that hangs: on a busy machine, the throttle slows a plan down. */
 const STEP_MS = 180_000;

@@ -5,8 +5,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Client } from 'minio';
-import { until } from '../../../src/kv/chaos/support/until.js';
-import { freePorts } from './ports.js';
+import { until } from '../../../src/kv/chaos/support/until.ts';
+import { freePorts } from './ports.ts';
 
 const HOST = '127.0.0.1';
 const CREDENTIALS = { accessKey: 'test-access', secretKey: 'test-secret' };

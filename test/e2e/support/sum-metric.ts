@@ -1,6 +1,6 @@
 /** Reads a counter of a whole cluster. */
-import { rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
-import type { LocalCluster } from './local-cluster.js';
+import { rawRequest } from '../../../src/kv/chaos/support/raw-http.ts';
+import type { LocalCluster } from './local-cluster.ts';
 
 /**
  * Sums one series over the running nodes. Throws if a node does not report it.

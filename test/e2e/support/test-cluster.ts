@@ -2,9 +2,9 @@
 import { cpSync, readdirSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
-import { type CliResult, runCli } from '../../kv/cli/run-cli.js';
-import { startFollower } from './follower.js';
-import { LocalCluster, type LocalClusterOptions } from './local-cluster.js';
+import { type CliResult, runCli } from '../../kv/cli/run-cli.ts';
+import { startFollower } from './follower.ts';
+import { LocalCluster, type LocalClusterOptions } from './local-cluster.ts';
 
 const KEPT_LOGS = join(import.meta.dirname, '../../../.tmp/failed-tests');
 const SHOWN_LINES = 20;

@@ -1,13 +1,13 @@
 /** The rolling upgrade from release 0.6.0 while it is copying or deleting rows. */
 import { expect, it, type TestContext } from 'vitest';
-import type { PlanView } from '../../../src/kv/client/index.js';
-import { keysNamed } from '../support/keys.js';
-import { type LocalCluster, type LocalNode, until } from '../support/local-cluster.js';
-import { sumMetric } from '../support/sum-metric.js';
-import { clusterForTest, outputOf } from '../support/test-cluster.js';
-import { buildRelease, hasHistory, NEEDS_HISTORY, RELEASES } from './previous-release.js';
-import { TIMEOUT_MS } from './procedure.js';
-import { WAIT_MS } from './traffic.js';
+import type { PlanView } from '../../../src/kv/client/index.ts';
+import { keysNamed } from '../support/keys.ts';
+import { type LocalCluster, type LocalNode, until } from '../support/local-cluster.ts';
+import { sumMetric } from '../support/sum-metric.ts';
+import { clusterForTest, outputOf } from '../support/test-cluster.ts';
+import { buildRelease, hasHistory, NEEDS_HISTORY, RELEASES } from './previous-release.ts';
+import { TIMEOUT_MS } from './procedure.ts';
+import { WAIT_MS } from './traffic.ts';
 
 const RELEASE = RELEASES['0.6.0'];
 const KEYS = keysNamed('stored/', 100_000);

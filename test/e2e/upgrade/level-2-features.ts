@@ -1,14 +1,14 @@
 /** The features of level 2, which must work while nodes of the previous release run beside this build's. */
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
-import { codeOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
-import { OK, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import { startValkey } from '../../support/valkey.js';
-import { startFollower } from '../support/follower.js';
-import { keyOfShard, keysNamed } from '../support/keys.js';
-import { type LocalCluster, type LocalNode, until } from '../support/local-cluster.js';
-import { outputOf } from '../support/test-cluster.js';
-import { http, redis, WAIT_MS } from './traffic.js';
+import { codeOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.ts';
+import { OK, RespClient } from '../../../src/kv/chaos/support/resp-client.ts';
+import { startValkey } from '../../support/valkey.ts';
+import { startFollower } from '../support/follower.ts';
+import { keyOfShard, keysNamed } from '../support/keys.ts';
+import { type LocalCluster, type LocalNode, until } from '../support/local-cluster.ts';
+import { outputOf } from '../support/test-cluster.ts';
+import { http, redis, WAIT_MS } from './traffic.ts';
 
 export const SETTINGS = { QUORATE_DEFAULTS_REBUILD_AFTER_MS: '300000', QUORATE_HTTP_UNREADY_DELAY_MS: '4000' };
 

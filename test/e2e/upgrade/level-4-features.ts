@@ -1,11 +1,11 @@
 /** The features of level 4, which must work while nodes of the previous release run beside this build's. */
 import { expect } from 'vitest';
-import { codeOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import type { LocalCluster } from '../support/local-cluster.js';
-import { outputOf } from '../support/test-cluster.js';
-import { connectTo, type Mixed, moveSlots, slotsOfShards, whenDone } from './plans.js';
-import { http, WAIT_MS } from './traffic.js';
+import { codeOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.ts';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import type { LocalCluster } from '../support/local-cluster.ts';
+import { outputOf } from '../support/test-cluster.ts';
+import { connectTo, type Mixed, moveSlots, slotsOfShards, whenDone } from './plans.ts';
+import { http, WAIT_MS } from './traffic.ts';
 
 const LOCK = 'held-across-upgrade';
 const TAG = '{tag}/';

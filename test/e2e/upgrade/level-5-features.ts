@@ -1,10 +1,10 @@
 /** The features of level 5, which must be rejected beside nodes of the previous release, and work after finalizing. */
 import { expect } from 'vitest';
-import { rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import type { LocalCluster } from '../support/local-cluster.js';
-import { connectTo, type Mixed, type Moved, moveSlots, slotsOfShards, whenDone } from './plans.js';
-import { redis, WAIT_MS } from './traffic.js';
+import { rawRequest } from '../../../src/kv/chaos/support/raw-http.ts';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import type { LocalCluster } from '../support/local-cluster.ts';
+import { connectTo, type Mixed, type Moved, moveSlots, slotsOfShards, whenDone } from './plans.ts';
+import { redis, WAIT_MS } from './traffic.ts';
 
 const LIMITS = { maxLatencyMs: 80, maxRateBytes: 64 * 1024 * 1024 };
 const QUOTA = 'level-5/quota';

@@ -1,7 +1,7 @@
 /** Runs plans through a chosen node, and so through a chosen version. */
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { type LocalCluster, type LocalNode, until } from '../support/local-cluster.js';
-import { WAIT_MS } from './traffic.js';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import { type LocalCluster, type LocalNode, until } from '../support/local-cluster.ts';
+import { WAIT_MS } from './traffic.ts';
 
 /** A node of this build, and one of the previous release. */
 export type Mixed = Readonly<Record<'upgraded' | 'old', LocalNode>>;

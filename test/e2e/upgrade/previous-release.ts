@@ -3,7 +3,7 @@ import { execFile, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { NodeLaunch } from '../support/local-cluster.js';
+import type { NodeLaunch } from '../support/local-cluster.ts';
 
 export interface Release {
   readonly commit: string;

@@ -1,12 +1,12 @@
 /** Upgrades a cluster of an earlier release to this build under load, as docs/operators/upgrading.md describes. */
 import { expect, type TestContext } from 'vitest';
-import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
-import { hasValkey, NEEDS_VALKEY } from '../../support/valkey.js';
-import { balancerForTest } from '../support/balancer.js';
-import { keysNamed } from '../support/keys.js';
-import { type LocalCluster, type LocalNode, until } from '../support/local-cluster.js';
-import { countShared } from '../support/shared-commits.js';
-import { clusterForTest, failure, outputOf, runOn } from '../support/test-cluster.js';
+import { NEWEST_LEVEL } from '../../../src/shardctrl/index.ts';
+import { hasValkey, NEEDS_VALKEY } from '../../support/valkey.ts';
+import { balancerForTest } from '../support/balancer.ts';
+import { keysNamed } from '../support/keys.ts';
+import { type LocalCluster, type LocalNode, until } from '../support/local-cluster.ts';
+import { countShared } from '../support/shared-commits.ts';
+import { clusterForTest, failure, outputOf, runOn } from '../support/test-cluster.ts';
 import {
   SETTINGS,
   useDrains,
@@ -14,11 +14,11 @@ import {
   useRestorePoints,
   useSetsAndLocks,
   useSettings,
-} from './level-2-features.js';
-import { cancelDrainOfNewNode, prepareLevel4, useLevel4Features } from './level-4-features.js';
-import { expectLevel5Off, prepareLevel5, useLevel5Features } from './level-5-features.js';
-import { buildRelease, hasHistory, NEEDS_HISTORY, type Release } from './previous-release.js';
-import { http, Traffic, WAIT_MS } from './traffic.js';
+} from './level-2-features.ts';
+import { cancelDrainOfNewNode, prepareLevel4, useLevel4Features } from './level-4-features.ts';
+import { expectLevel5Off, prepareLevel5, useLevel5Features } from './level-5-features.ts';
+import { buildRelease, hasHistory, NEEDS_HISTORY, type Release } from './previous-release.ts';
+import { http, Traffic, WAIT_MS } from './traffic.ts';
 
 /** Only ends a run that hangs. The first run also installs and builds the previous release. */
 export const TIMEOUT_MS = 900_000;

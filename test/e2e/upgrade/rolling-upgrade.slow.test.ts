@@ -1,7 +1,7 @@
 /** The rolling upgrade from the previous release. */
 import { it } from 'vitest';
-import { RELEASES } from './previous-release.js';
-import { TIMEOUT_MS, upgradeFrom } from './procedure.js';
+import { RELEASES } from './previous-release.ts';
+import { TIMEOUT_MS, upgradeFrom } from './procedure.ts';
 
 it('upgrades from 0.6.0 without a failed request or a lost write', { timeout: TIMEOUT_MS }, ({ skip }) =>
   upgradeFrom(RELEASES['0.6.0'], { skip }),

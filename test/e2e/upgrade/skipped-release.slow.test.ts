@@ -1,13 +1,13 @@
 /** An operator upgrades a cluster whose feature level is that of the release before the previous one. */
 import { expect, it } from 'vitest';
-import { rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
-import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
-import { keyOfShard } from '../support/keys.js';
-import { type LocalNode, until } from '../support/local-cluster.js';
-import { clusterForTest, outputOf } from '../support/test-cluster.js';
-import { buildRelease, hasHistory, NEEDS_HISTORY, RELEASES } from './previous-release.js';
-import { TIMEOUT_MS } from './procedure.js';
-import { WAIT_MS } from './traffic.js';
+import { rawRequest } from '../../../src/kv/chaos/support/raw-http.ts';
+import { NEWEST_LEVEL } from '../../../src/shardctrl/index.ts';
+import { keyOfShard } from '../support/keys.ts';
+import { type LocalNode, until } from '../support/local-cluster.ts';
+import { clusterForTest, outputOf } from '../support/test-cluster.ts';
+import { buildRelease, hasHistory, NEEDS_HISTORY, RELEASES } from './previous-release.ts';
+import { TIMEOUT_MS } from './procedure.ts';
+import { WAIT_MS } from './traffic.ts';
 
 const ADVICE = 'first upgrade every node to 0.6.0, or stop all nodes';
 

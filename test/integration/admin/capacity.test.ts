@@ -1,9 +1,9 @@
 /** Tests that no way of adding replicas takes a node beyond its budget. */
 import { expect, it } from 'vitest';
-import { delay } from '../../../src/kv/cluster/rpc/waiting.js';
-import { Budget } from '../../../src/kv/config/resources/budget.js';
-import type { Result } from '../../../src/kv/node/index.js';
-import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { delay } from '../../../src/kv/cluster/rpc/waiting.ts';
+import { Budget } from '../../../src/kv/config/resources/budget.ts';
+import type { Result } from '../../../src/kv/node/index.ts';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const files = (openFiles: number) => new Budget({ openFiles, memoryBytes: 2 ** 32, nodes: 1 });
 /** Both fit the controller and two shards. */

@@ -1,7 +1,7 @@
 /** The status names the settings that should be equal on all nodes and are not. */
 import { expect, it } from 'vitest';
-import { authSettings } from '../../support/sim-auth.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { authSettings } from '../../support/sim-auth.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 it('names each differing setting at every node, until the nodes agree again', async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 1 });

@@ -1,7 +1,7 @@
 /** Tests when nodes compact their engines and logs: by themselves and on request. */
 import { expect, it, vi } from 'vitest';
-import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const TIMEOUT_MS = 4_000;
 const MIB = 1024 * 1024;

@@ -1,7 +1,7 @@
 /** Tests how `defaults.rebuild_after_ms` of the nodes combines with an operator's `rebuild_after`. */
 import { expect, it } from 'vitest';
-import { FIRST_LEVEL, NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { FIRST_LEVEL, NEWEST_LEVEL } from '../../../src/shardctrl/index.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 async function restartWith(cluster: SimCluster, defaultRebuildAfterMs: number | null): Promise<void> {
   // A cluster of the first level cannot be upgraded node by node.

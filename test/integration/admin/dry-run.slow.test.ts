@@ -1,9 +1,9 @@
 /** Tests dry runs, resharding by size, weights and exclusions on a simulated cluster. */
 import { describe, expect, it } from 'vitest';
-import type { PlanView, ReshardRequest } from '../../../src/kv/api/index.js';
-import { countSlots, slotOfKey } from '../../../src/shardctrl/index.js';
-import { membersOf } from '../../support/membership.js';
-import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import type { PlanView, ReshardRequest } from '../../../src/kv/api/index.ts';
+import { countSlots, slotOfKey } from '../../../src/shardctrl/index.ts';
+import { membersOf } from '../../support/membership.ts';
+import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 type Spec = Omit<ReshardRequest, 'dry_run'>;
 

@@ -1,14 +1,14 @@
 /** Every running node reports the same findings, in its status and in its metrics. */
 import { readFileSync } from 'node:fs';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { FINDING_CODES, type FindingCode, findingOf } from '../../../src/kv/api/admin/findings.js';
-import type { ClusterView } from '../../../src/kv/api/index.js';
-import { NodeLiveness } from '../../../src/kv/cluster/peers/node-liveness.js';
-import { ReplicaCorruptError } from '../../../src/raft/index.js';
-import { MemberDriver } from '../../../src/shardctrl/index.js';
-import { scraperOf } from '../../support/scrape.js';
-import { authSettings } from '../../support/sim-auth.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { FINDING_CODES, type FindingCode, findingOf } from '../../../src/kv/api/admin/findings.ts';
+import type { ClusterView } from '../../../src/kv/api/index.ts';
+import { NodeLiveness } from '../../../src/kv/cluster/peers/node-liveness.ts';
+import { ReplicaCorruptError } from '../../../src/raft/index.ts';
+import { MemberDriver } from '../../../src/shardctrl/index.ts';
+import { scraperOf } from '../../support/scrape.ts';
+import { authSettings } from '../../support/sim-auth.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const HOUR_MS = 3_600_000;
 

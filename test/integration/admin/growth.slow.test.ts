@@ -1,6 +1,6 @@
 /** What the status and the preview report while three nodes on three hosts become five. */
 import { expect, it } from 'vitest';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 it('tolerates one host throughout, also if the second new node fails before it is a member', async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 3 });

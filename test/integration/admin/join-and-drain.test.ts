@@ -1,8 +1,8 @@
 /** Tests joining and draining nodes, node labels and leader balancing on a simulated cluster. */
 import { describe, expect, it } from 'vitest';
-import { groupsOf } from '../../../src/shardctrl/index.js';
-import { expectAll, expectSettled, fill, joined, left, mapOf, membersOf } from '../../support/membership.js';
-import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { groupsOf } from '../../../src/shardctrl/index.ts';
+import { expectAll, expectSettled, fill, joined, left, mapOf, membersOf } from '../../support/membership.ts';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const untilReplicaCounts = (cluster: SimCluster, replicas: Readonly<Record<string, number>>): Promise<number> =>
   cluster.until(

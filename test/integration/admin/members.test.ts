@@ -1,8 +1,8 @@
 /** Tests shard membership changes and leadership transfer on a simulated cluster. */
 import { describe, expect, it } from 'vitest';
-import type { MembersView } from '../../../src/kv/api/index.js';
-import { expectAll, expectSettled, fill, membersOf } from '../../support/membership.js';
-import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import type { MembersView } from '../../../src/kv/api/index.ts';
+import { expectAll, expectSettled, fill, membersOf } from '../../support/membership.ts';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 describe('shard membership', () => {
   const done = async (cluster: SimCluster, shard: string): Promise<MembersView> => {

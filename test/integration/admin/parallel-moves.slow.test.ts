@@ -1,10 +1,10 @@
 /** Tests growing a simulated cluster from three to six nodes while clients use every node. */
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { replicaCounts } from '../../../src/shardctrl/planner/placement.js';
-import { SimEngines } from '../../support/engine/sim-engine.js';
-import { expectAll, expectSettled, fill, mapOf } from '../../support/membership.js';
-import { get, put, SimCluster } from '../../support/sim-cluster.js';
-import { TestWatch } from '../watch/test-watch.js';
+import { replicaCounts } from '../../../src/shardctrl/planner/placement.ts';
+import { SimEngines } from '../../support/engine/sim-engine.ts';
+import { expectAll, expectSettled, fill, mapOf } from '../../support/membership.ts';
+import { get, put, SimCluster } from '../../support/sim-cluster.ts';
+import { TestWatch } from '../watch/test-watch.ts';
 
 const SNAPSHOT_MS = 1_500;
 const NEW_NODES = ['n4', 'n5', 'n6'];

@@ -1,8 +1,8 @@
 /** Tests the time estimates and pause times of running plans. */
 import { expect, it } from 'vitest';
-import { planView } from '../../../src/kv/server/admin/plans/plan-view.js';
-import { MemoryController, receiptOf } from '../../shardctrl/support/memory-controller.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { planView } from '../../../src/kv/server/admin/plans/plan-view.ts';
+import { MemoryController, receiptOf } from '../../shardctrl/support/memory-controller.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 /** Starts a move of all of s1 that takes about 10 s, and waits for two batches. */
 async function startMove(cluster: SimCluster): Promise<string> {

@@ -1,8 +1,8 @@
 /** A plan's limits and the check of its previewed layout, as a plain HTTP client sees them. */
 import { describe, expect, it } from 'vitest';
-import type { HttpRequest } from '../../../src/kv/client/index.js';
-import { CONTROLLER_GROUP, LEVEL_4 } from '../../../src/shardctrl/index.js';
-import { SimCluster } from '../../support/sim-cluster.js';
+import type { HttpRequest } from '../../../src/kv/client/index.ts';
+import { CONTROLLER_GROUP, LEVEL_4 } from '../../../src/shardctrl/index.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
 
 /** Slot 3300, of the hash tag `{b}`, belongs to s1. */
 const MOVE = { slots: '3300', to: 's2' };

@@ -1,7 +1,7 @@
 /** Tests plan control, cluster status and readiness on a simulated cluster. */
 import { describe, expect, it } from 'vitest';
-import type { PlanAction } from '../../../src/kv/api/index.js';
-import { errorOf, listRequest, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import type { PlanAction } from '../../../src/kv/api/index.ts';
+import { errorOf, listRequest, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const move = (slots: string, to: string, dry_run = false) => ({ slots, to, dry_run });
 

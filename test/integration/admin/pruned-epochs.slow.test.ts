@@ -1,8 +1,8 @@
 /** Tests the responses for pruned epochs, also from a node that was down while they were pruned. */
 import { expect, it } from 'vitest';
-import { propose } from '../../../src/kv/cluster/rpc/waiting.js';
-import { EPOCHS_KEPT, encodeControllerCommand } from '../../../src/shardctrl/index.js';
-import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { propose } from '../../../src/kv/cluster/rpc/waiting.ts';
+import { EPOCHS_KEPT, encodeControllerCommand } from '../../../src/shardctrl/index.ts';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 it('tells a pruned epoch from one that never existed', async () => {
   const cluster = await SimCluster.healthy({ nodes: 4, shards: 1, raft: { snapshotLogBytes: 10_000 } });

@@ -1,6 +1,6 @@
 /** Tests the responses for a plan whose details have been pruned. */
 import { expect, it } from 'vitest';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 it('reports a pruned plan as pruned rather than empty', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 5 });

@@ -1,8 +1,8 @@
 /** Tests automatic rebuilds of replicas on dead nodes, their reporting, and the `rebuild_after` setting. */
 import { describe, expect, it } from 'vitest';
-import type { MissingReplicaView } from '../../../src/kv/api/index.js';
-import { expectAll, expectSettled, fill, joined, left, mapOf, membersOf } from '../../support/membership.js';
-import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import type { MissingReplicaView } from '../../../src/kv/api/index.ts';
+import { expectAll, expectSettled, fill, joined, left, mapOf, membersOf } from '../../support/membership.ts';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const MINUTE_MS = 60_000;
 /** A node counts as down after 10 s without a heartbeat. */

@@ -1,7 +1,7 @@
 /** Tests plans that change the number of replicas of existing shards. */
 import { expect, it } from 'vitest';
-import type { ReshardRequest } from '../../../src/kv/api/index.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import type { ReshardRequest } from '../../../src/kv/api/index.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const TIMEOUT_MS = 5_000;
 

@@ -1,9 +1,9 @@
 /** Checks the responses of a simulated cluster against the declared response schema of every admin route. */
 import { expect, it } from 'vitest';
-import { ADMIN_ROUTE_NAMES, ADMIN_ROUTES, type AdminRouteName } from '../../../src/kv/api/admin/routes.js';
-import type { Result } from '../../../src/kv/api/index.js';
-import { withMiddleware } from '../../../src/kv/server/admin/middleware.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { ADMIN_ROUTE_NAMES, ADMIN_ROUTES, type AdminRouteName } from '../../../src/kv/api/admin/routes.ts';
+import type { Result } from '../../../src/kv/api/index.ts';
+import { withMiddleware } from '../../../src/kv/server/admin/middleware.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const TIMEOUT_MS = 8_000;
 

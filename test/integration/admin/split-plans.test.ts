@@ -1,10 +1,10 @@
 /** Tests plans that split, through the admin API: methods, placement, resources and repairs meanwhile. */
 import { afterEach, expect, it, vi } from 'vitest';
-import type { ReshardRequest } from '../../../src/kv/api/index.js';
-import { Budget } from '../../../src/kv/config/resources/budget.js';
-import { MigrationSource } from '../../../src/kv/reshard/migration/source.js';
-import { groupOf, nodesOf } from '../../../src/shardctrl/index.js';
-import { keysNamed, mapOf, putAll, SimCluster, unwrap, waitForPlan, wrongKeys } from '../scenarios/helpers.js';
+import type { ReshardRequest } from '../../../src/kv/api/index.ts';
+import { Budget } from '../../../src/kv/config/resources/budget.ts';
+import { MigrationSource } from '../../../src/kv/reshard/migration/source.ts';
+import { groupOf, nodesOf } from '../../../src/shardctrl/index.ts';
+import { keysNamed, mapOf, putAll, SimCluster, unwrap, waitForPlan, wrongKeys } from '../scenarios/helpers.ts';
 
 const KEYS = keysNamed('key-', 60);
 const same = (key: string): string => key;

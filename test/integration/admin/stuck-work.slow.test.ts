@@ -1,8 +1,8 @@
 /** Work that could not end is refused, work that waits is named in the status, and all of it can be cancelled. */
 import { describe, expect, it } from 'vitest';
-import { hasAnyReplica } from '../../../src/shardctrl/index.js';
-import { expectAll, expectSettled, fill, left, mapOf, membersOf } from '../../support/membership.js';
-import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { hasAnyReplica } from '../../../src/shardctrl/index.ts';
+import { expectAll, expectSettled, fill, left, mapOf, membersOf } from '../../support/membership.ts';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const TIMEOUT_MS = 8_000;
 

@@ -1,9 +1,9 @@
 /** Undoing plans, and reshards that change only what their request names. */
 import { describe, expect, it } from 'vitest';
-import type { ReshardRequest } from '../../../src/kv/api/index.js';
-import { formatSlots } from '../../../src/shardctrl/index.js';
-import { expectAll, fill, mapOf } from '../../support/membership.js';
-import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import type { ReshardRequest } from '../../../src/kv/api/index.ts';
+import { formatSlots } from '../../../src/shardctrl/index.ts';
+import { expectAll, fill, mapOf } from '../../support/membership.ts';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const TIMEOUT_MS = 8_000;
 /** Slow enough to be cancelled halfway. */

@@ -1,12 +1,12 @@
 /** The setting `audit_writes`: which writes get an audit record, and what it contains. */
 import { expect, it } from 'vitest';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { serveRequest } from '../../support/sim-api.js';
-import { authSettings, ROOT_TOKEN } from '../../support/sim-auth.js';
-import type { SimCluster } from '../../support/sim-cluster.js';
-import { start as startRedis } from '../redis/helpers.js';
-import { sleep } from '../snapshot/helpers.js';
-import { CACHE_MS, secureCluster } from './secure-cluster.js';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
+import { serveRequest } from '../../support/sim-api.ts';
+import { authSettings, ROOT_TOKEN } from '../../support/sim-auth.ts';
+import type { SimCluster } from '../../support/sim-cluster.ts';
+import { start as startRedis } from '../redis/helpers.ts';
+import { sleep } from '../snapshot/helpers.ts';
+import { CACHE_MS, secureCluster } from './secure-cluster.ts';
 
 const SETTINGS = 'PUT /v1/admin/settings';
 

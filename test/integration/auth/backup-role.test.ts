@@ -1,11 +1,11 @@
 /** The built-in role `backup`, and user-defined roles of that name from release 0.3.0. */
 import { expect, it } from 'vitest';
-import { formatToken } from '../../../src/kv/api/auth/token.js';
-import { hashToken } from '../../../src/kv/auth/authenticator.js';
-import { createPrincipal } from '../../../src/kv/auth/principal.js';
-import { Clients } from '../../../src/kv/server/admission/clients.js';
-import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
-import { APP_GRANTS, secureCluster } from './secure-cluster.js';
+import { formatToken } from '../../../src/kv/api/auth/token.ts';
+import { hashToken } from '../../../src/kv/auth/authenticator.ts';
+import { createPrincipal } from '../../../src/kv/auth/principal.ts';
+import { Clients } from '../../../src/kv/server/admission/clients.ts';
+import { NEWEST_LEVEL } from '../../../src/shardctrl/index.ts';
+import { APP_GRANTS, secureCluster } from './secure-cluster.ts';
 
 const ROLE = '/v1/admin/roles/backup';
 const IMPORT = 'PUT /v1/admin/access';

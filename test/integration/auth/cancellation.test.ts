@@ -1,13 +1,13 @@
 /** Work that waits ends when its client goes or loses its token, and requests cannot multiply their cost. */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.js';
-import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
-import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
-import { Replica } from '../../../src/raft/runtime/replica.js';
-import { CONTROLLER_GROUP } from '../../../src/shardctrl/index.js';
-import { serveRequest } from '../../support/sim-api.js';
-import { ROOT_TOKEN } from '../../support/sim-auth.js';
-import { type SecureCluster, secureCluster } from './secure-cluster.js';
+import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.ts';
+import { Rpc } from '../../../src/kv/cluster/rpc/rpc.ts';
+import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { Replica } from '../../../src/raft/runtime/replica.ts';
+import { CONTROLLER_GROUP } from '../../../src/shardctrl/index.ts';
+import { serveRequest } from '../../support/sim-api.ts';
+import { ROOT_TOKEN } from '../../support/sim-auth.ts';
+import { type SecureCluster, secureCluster } from './secure-cluster.ts';
 
 let secure: SecureCluster;
 beforeEach(async () => {

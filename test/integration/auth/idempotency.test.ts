@@ -1,8 +1,8 @@
 /** The idempotency keys of one token have no effect on the requests of another. */
 import { beforeAll, expect, it } from 'vitest';
-import { formatToken } from '../../../src/kv/api/auth/token.js';
-import { ROOT_TOKEN } from '../../support/sim-auth.js';
-import { APP_GRANTS, type SecureCluster, secureCluster } from './secure-cluster.js';
+import { formatToken } from '../../../src/kv/api/auth/token.ts';
+import { ROOT_TOKEN } from '../../support/sim-auth.ts';
+import { APP_GRANTS, type SecureCluster, secureCluster } from './secure-cluster.ts';
 
 const LONGEST = 'k'.repeat(128);
 const headers = { 'Idempotency-Key': LONGEST };

@@ -1,11 +1,11 @@
 /** A token for `app/` learns and changes nothing outside it, through any encoding, range, cursor or operation. */
 import { afterEach, beforeAll, expect, it } from 'vitest';
-import { rangeOf } from '../../../src/kv/api/data/key-range.js';
-import { CursorCodec, endOfEntry } from '../../../src/kv/api/watch/watch-cursor.js';
-import { encodeCursor } from '../../../src/kv/server/http/keys/list-cursor.js';
-import { ROOT_TOKEN } from '../../support/sim-auth.js';
-import { parseEvents } from '../../support/watch-events.js';
-import { type SecureCluster, secureCluster } from './secure-cluster.js';
+import { rangeOf } from '../../../src/kv/api/data/key-range.ts';
+import { CursorCodec, endOfEntry } from '../../../src/kv/api/watch/watch-cursor.ts';
+import { encodeCursor } from '../../../src/kv/server/http/keys/list-cursor.ts';
+import { ROOT_TOKEN } from '../../support/sim-auth.ts';
+import { parseEvents } from '../../support/watch-events.ts';
+import { type SecureCluster, secureCluster } from './secure-cluster.ts';
 
 /** The neighbours of `app/` in byte order, and keys that a careless decoder would take for ones inside it. */
 const OUTSIDE = ['app', 'app.', 'app0', 'APP/a', '/app/a', 'app%2Fa', '{app/}a', '\ufeffapp/a', 'app\uff0fa', 'other'];

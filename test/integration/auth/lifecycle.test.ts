@@ -1,13 +1,13 @@
 /** How new, changed and revoked tokens reach the nodes, with and without a reachable controller. */
 import { expect, it, vi } from 'vitest';
-import { formatToken } from '../../../src/kv/api/auth/token.js';
-import { hashToken } from '../../../src/kv/auth/authenticator.js';
-import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.js';
-import { propose } from '../../../src/kv/cluster/rpc/waiting.js';
-import { type ControllerCommand, encodeControllerCommand } from '../../../src/shardctrl/index.js';
-import type { SimCluster } from '../../support/sim-cluster.js';
-import { untilDecommissioned } from '../peers/decommission-helpers.js';
-import { APP_GRANTS, CACHE_MS, secureCluster } from './secure-cluster.js';
+import { formatToken } from '../../../src/kv/api/auth/token.ts';
+import { hashToken } from '../../../src/kv/auth/authenticator.ts';
+import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.ts';
+import { propose } from '../../../src/kv/cluster/rpc/waiting.ts';
+import { type ControllerCommand, encodeControllerCommand } from '../../../src/shardctrl/index.ts';
+import type { SimCluster } from '../../support/sim-cluster.ts';
+import { untilDecommissioned } from '../peers/decommission-helpers.ts';
+import { APP_GRANTS, CACHE_MS, secureCluster } from './secure-cluster.ts';
 
 const UNKNOWN = formatToken(Buffer.alloc(32));
 

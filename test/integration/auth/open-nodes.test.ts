@@ -1,12 +1,12 @@
 /** A node without the `auth` settings must not open a cluster that requires tokens. */
 import { describe, expect, it } from 'vitest';
-import { MAX_ROLLOUT_PAUSE_MS } from '../../../src/kv/auth/open-access.js';
-import type { ExchangeResponse } from '../../support/http-exchange.js';
-import { serveRequest } from '../../support/sim-api.js';
-import { authSettings, ROOT_TOKEN } from '../../support/sim-auth.js';
-import { type SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { addressOf } from '../../support/sim-machine.js';
-import { CACHE_MS, secureCluster } from './secure-cluster.js';
+import { MAX_ROLLOUT_PAUSE_MS } from '../../../src/kv/auth/open-access.ts';
+import type { ExchangeResponse } from '../../support/http-exchange.ts';
+import { serveRequest } from '../../support/sim-api.ts';
+import { authSettings, ROOT_TOKEN } from '../../support/sim-auth.ts';
+import { type SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { addressOf } from '../../support/sim-machine.ts';
+import { CACHE_MS, secureCluster } from './secure-cluster.ts';
 
 const STRANGER = 'no-token-of-this-cluster';
 const ALL = ['n1', 'n2', 'n3'];

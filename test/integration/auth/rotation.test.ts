@@ -1,10 +1,10 @@
 /** A client whose token is replaced while it runs. */
 import { expect, it } from 'vitest';
-import { OutcomeUnknown } from '../../../src/kv/client/index.js';
-import { serveRequest } from '../../support/sim-api.js';
-import { ROOT_TOKEN } from '../../support/sim-auth.js';
-import { loseResponse, TappedClient } from '../client/tapped-client.js';
-import { APP_GRANTS, secureCluster } from './secure-cluster.js';
+import { OutcomeUnknown } from '../../../src/kv/client/index.ts';
+import { serveRequest } from '../../support/sim-api.ts';
+import { ROOT_TOKEN } from '../../support/sim-auth.ts';
+import { loseResponse, TappedClient } from '../client/tapped-client.ts';
+import { APP_GRANTS, secureCluster } from './secure-cluster.ts';
 
 async function scene() {
   const secure = await secureCluster();

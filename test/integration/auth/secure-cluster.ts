@@ -1,8 +1,8 @@
 /** Starts a simulated cluster that requires tokens, and sends requests to chosen nodes. */
-import type { NewTokenView } from '../../../src/kv/api/index.js';
-import { serveRequest } from '../../support/sim-api.js';
-import { authSettings, ROOT_TOKEN } from '../../support/sim-auth.js';
-import { SimCluster } from '../../support/sim-cluster.js';
+import type { NewTokenView } from '../../../src/kv/api/index.ts';
+import { serveRequest } from '../../support/sim-api.ts';
+import { authSettings, ROOT_TOKEN } from '../../support/sim-auth.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
 
 export const CACHE_MS = 10_000;
 export const APP_GRANTS = [

@@ -1,15 +1,15 @@
 /** Tests the limits of roles, and what lists and watches do when their client is short of memory or places. */
 import { expect, it, vi } from 'vitest';
-import { ANONYMOUS } from '../../../src/kv/api/auth/access.js';
-import { type Allowance, type Reservation, type Size, UNLIMITED } from '../../../src/kv/api/limits/allowance.js';
-import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
-import { delay } from '../../../src/kv/cluster/rpc/waiting.js';
-import type { ClusterNode } from '../../../src/kv/node/cluster-node.js';
-import { BytePool, Claim, Share } from '../../../src/kv/server/admission/byte-pool.js';
-import { Clients, RequestClaim } from '../../../src/kv/server/admission/clients.js';
-import { TurnScheduler } from '../../../src/kv/server/admission/turn-scheduler.js';
-import { listRequest, SimCluster } from '../../support/sim-cluster.js';
-import { APP_GRANTS, secureCluster } from './secure-cluster.js';
+import { ANONYMOUS } from '../../../src/kv/api/auth/access.ts';
+import { type Allowance, type Reservation, type Size, UNLIMITED } from '../../../src/kv/api/limits/allowance.ts';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.ts';
+import { delay } from '../../../src/kv/cluster/rpc/waiting.ts';
+import type { ClusterNode } from '../../../src/kv/node/cluster-node.ts';
+import { BytePool, Claim, Share } from '../../../src/kv/server/admission/byte-pool.ts';
+import { Clients, RequestClaim } from '../../../src/kv/server/admission/clients.ts';
+import { TurnScheduler } from '../../../src/kv/server/admission/turn-scheduler.ts';
+import { listRequest, SimCluster } from '../../support/sim-cluster.ts';
+import { APP_GRANTS, secureCluster } from './secure-cluster.ts';
 
 const KIB = 1_024;
 const ALL_KEYS = listRequest();

@@ -1,7 +1,7 @@
 /** Requests for changes at positions that no cut has returned. */
 import { expect, it } from 'vitest';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { LeaseCluster } from '../lease/lease-cluster.js';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { LeaseCluster } from '../lease/lease-cluster.ts';
 
 it.each([0, 1, 1_000])('rejects changes that start %i entries after the end of the log', async (beyond) => {
   const cluster = new LeaseCluster(await SimCluster.healthy({ nodes: 3, shards: 1 }));

@@ -1,16 +1,16 @@
 /** Takes backups of a simulated cluster while messages are delayed, leaders change and slots move. */
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { shardMethods } from '../../../src/kv/cluster/replica/shard-methods.js';
-import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
-import { backupMethods } from '../../../src/kv/maintenance/backup/backup-methods.js';
-import { recordKey } from '../../../src/kv/storage/store/format/key-layout.js';
-import { SlotState } from '../../../src/shardctrl/index.js';
-import { spyOn } from '../../sim/common/spy.js';
-import { type CollectedBackup, type CollectOptions, collectBackup } from '../../support/collect-backup.js';
-import { SimEngine } from '../../support/engine/sim-engine-handle.js';
-import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { expectNoLeftovers, keyOn, run, send, startMove, together, transfer, useSoloCommits } from '../txn/helpers.js';
-import { Gate, gateCommand, gatePause, gateRequests } from './gates.js';
+import { shardMethods } from '../../../src/kv/cluster/replica/shard-methods.ts';
+import { Rpc } from '../../../src/kv/cluster/rpc/rpc.ts';
+import { backupMethods } from '../../../src/kv/maintenance/backup/backup-methods.ts';
+import { recordKey } from '../../../src/kv/storage/store/format/key-layout.ts';
+import { SlotState } from '../../../src/shardctrl/index.ts';
+import { spyOn } from '../../sim/common/spy.ts';
+import { type CollectedBackup, type CollectOptions, collectBackup } from '../../support/collect-backup.ts';
+import { SimEngine } from '../../support/engine/sim-engine-handle.ts';
+import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { expectNoLeftovers, keyOn, run, send, startMove, together, transfer, useSoloCommits } from '../txn/helpers.ts';
+import { Gate, gateCommand, gatePause, gateRequests } from './gates.ts';
 
 const TIMEOUT_MS = 8_000;
 

@@ -1,7 +1,7 @@
 /** What a continuous backup does while the storage rejects its credentials. */
 import { expect, it, vi } from 'vitest';
-import { CredentialsError } from '../../../src/kv/tools/backup/archive/target.js';
-import { setUp } from './follow-helpers.js';
+import { CredentialsError } from '../../../src/kv/tools/backup/archive/target.ts';
+import { setUp } from './follow-helpers.ts';
 
 const REJECTED = new CredentialsError('the token has expired');
 

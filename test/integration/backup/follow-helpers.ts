@@ -1,13 +1,13 @@
 /** A simulated cluster with a continuous backup in memory. */
 import { expect } from 'vitest';
-import type { StoredPoint } from '../../../src/kv/tools/backup/points/point-file.js';
-import { RestorePoints } from '../../../src/kv/tools/backup/points/restore-points.js';
-import { takeOver as takeOverTarget } from '../../../src/kv/tools/backup/points/take-over.js';
-import { MemoryTarget } from '../../kv/tools/backup/memory-target.js';
-import { collectBackup } from '../../support/collect-backup.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { recordsOf, type SimFollowOptions, startFollowing } from '../../support/sim-follow.js';
-import { clientClock } from '../../support/sim-http.js';
+import type { StoredPoint } from '../../../src/kv/tools/backup/points/point-file.ts';
+import { RestorePoints } from '../../../src/kv/tools/backup/points/restore-points.ts';
+import { takeOver as takeOverTarget } from '../../../src/kv/tools/backup/points/take-over.ts';
+import { MemoryTarget } from '../../kv/tools/backup/memory-target.ts';
+import { collectBackup } from '../../support/collect-backup.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { recordsOf, type SimFollowOptions, startFollowing } from '../../support/sim-follow.ts';
+import { clientClock } from '../../support/sim-http.ts';
 
 export const LARGE = 'v'.repeat(5_000);
 

@@ -1,16 +1,16 @@
 /** Continuous backup of a simulated cluster: what a point contains, and how the command continues and cleans up. */
 
 import { describe, expect, it, vi } from 'vitest';
-import { decodeStoredItem } from '../../../src/kv/api/format/backup-page.js';
-import { StorageError } from '../../../src/kv/tools/backup/archive/target.js';
-import { restorePrefix } from '../../../src/kv/tools/backup/restore-prefix.js';
-import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
-import { Destination } from '../../sim/restore/destination.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { recordsOf } from '../../support/sim-follow.js';
-import { expectNoLeftovers, keyOn, startMove } from '../txn/helpers.js';
-import { LARGE, setUp } from './follow-helpers.js';
-import { Gate, gateCommand } from './gates.js';
+import { decodeStoredItem } from '../../../src/kv/api/format/backup-page.ts';
+import { StorageError } from '../../../src/kv/tools/backup/archive/target.ts';
+import { restorePrefix } from '../../../src/kv/tools/backup/restore-prefix.ts';
+import { NEWEST_LEVEL } from '../../../src/shardctrl/index.ts';
+import { Destination } from '../../sim/restore/destination.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { recordsOf } from '../../support/sim-follow.ts';
+import { expectNoLeftovers, keyOn, startMove } from '../txn/helpers.ts';
+import { LARGE, setUp } from './follow-helpers.ts';
+import { Gate, gateCommand } from './gates.ts';
 
 const SLOW = { tags: 'slow' };
 const keys = (count: number): string[] => Array.from({ length: count }, (_, i) => `k${i}`);

@@ -1,9 +1,9 @@
 /** Holds back chosen steps of a simulated cluster. */
 import { onTestFinished } from 'vitest';
-import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
-import { backupMethods } from '../../../src/kv/maintenance/backup/backup-methods.js';
-import { decodeCommand, type KvCommand } from '../../../src/kv/storage/store/index.js';
-import { spyOn } from '../../sim/common/spy.js';
+import { Rpc } from '../../../src/kv/cluster/rpc/rpc.ts';
+import { backupMethods } from '../../../src/kv/maintenance/backup/backup-methods.ts';
+import { decodeCommand, type KvCommand } from '../../../src/kv/storage/store/index.ts';
+import { spyOn } from '../../sim/common/spy.ts';
 
 export class Gate {
   /** The number of callers that have arrived. */

@@ -1,10 +1,10 @@
 /** How a continuous backup notices corrupt files, and tells them from failures of the storage. */
 import { describe, expect, it, vi } from 'vitest';
-import { StorageError } from '../../../src/kv/tools/backup/archive/target.js';
-import { MemoryTarget } from '../../kv/tools/backup/memory-target.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { setUp } from './follow-helpers.js';
-import { Gate } from './gates.js';
+import { StorageError } from '../../../src/kv/tools/backup/archive/target.ts';
+import { MemoryTarget } from '../../kv/tools/backup/memory-target.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { setUp } from './follow-helpers.ts';
+import { Gate } from './gates.ts';
 
 const CHANGES = /-changes-/;
 

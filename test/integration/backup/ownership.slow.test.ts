@@ -1,11 +1,11 @@
 /** Two simulated clusters and one target. */
 import { describe, expect, it } from 'vitest';
-import { OWNER_FILE } from '../../../src/kv/tools/backup/points/ownership.js';
-import { encodePoint, pointFolder, type StoredPoint } from '../../../src/kv/tools/backup/points/point-file.js';
-import { MemoryTarget } from '../../kv/tools/backup/memory-target.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { setUp } from './follow-helpers.js';
-import { Gate } from './gates.js';
+import { OWNER_FILE } from '../../../src/kv/tools/backup/points/ownership.ts';
+import { encodePoint, pointFolder, type StoredPoint } from '../../../src/kv/tools/backup/points/point-file.ts';
+import { MemoryTarget } from '../../kv/tools/backup/memory-target.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { setUp } from './follow-helpers.ts';
+import { Gate } from './gates.ts';
 
 const YEAR_MS = 365 * 86_400_000;
 

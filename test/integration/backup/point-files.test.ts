@@ -5,12 +5,12 @@ import {
   type Point,
   pointFolder,
   type StoredPoint,
-} from '../../../src/kv/tools/backup/points/point-file.js';
-import { RestorePoints } from '../../../src/kv/tools/backup/points/restore-points.js';
-import { MemoryTarget } from '../../kv/tools/backup/memory-target.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { recordsOf } from '../../support/sim-follow.js';
-import { setUp } from './follow-helpers.js';
+} from '../../../src/kv/tools/backup/points/point-file.ts';
+import { RestorePoints } from '../../../src/kv/tools/backup/points/restore-points.ts';
+import { MemoryTarget } from '../../kv/tools/backup/memory-target.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { recordsOf } from '../../support/sim-follow.ts';
+import { setUp } from './follow-helpers.ts';
 
 /** Returns four points, in each of which the key `k` has the point's number. Its TTL makes the files of each seed differ. */
 async function writeChain(secret: Buffer | null, seed = 1) {

@@ -1,10 +1,10 @@
 /** The background deletion of moved data, and its status. */
 import { afterEach, expect, it, vi } from 'vitest';
-import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
-import { Table } from '../../../src/kv/storage/store/format/key-layout.js';
-import { RowSweeper } from '../../../src/kv/storage/store/migration/row-sweeper.js';
-import { tableRows } from '../../../src/kv/storage/store/state/slot-table.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.ts';
+import { Table } from '../../../src/kv/storage/store/format/key-layout.ts';
+import { RowSweeper } from '../../../src/kv/storage/store/migration/row-sweeper.ts';
+import { tableRows } from '../../../src/kv/storage/store/state/slot-table.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const NODES = ['n1', 'n2', 'n3'];
 const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);

@@ -1,9 +1,9 @@
 /** Equal increments of one key in `client.batch` share commits, and still return their results in order. */
 import { expect, test } from 'vitest';
-import { type HttpRequest, type IncrOptions, OutcomeUnknown } from '../../../src/kv/client/index.js';
-import { problem } from '../../kv/client/fake-cluster.js';
-import { keysNamed } from '../scenarios/helpers.js';
-import { loseResponse, simulate } from './tapped-client.js';
+import { type HttpRequest, type IncrOptions, OutcomeUnknown } from '../../../src/kv/client/index.ts';
+import { problem } from '../../kv/client/fake-cluster.ts';
+import { keysNamed } from '../scenarios/helpers.ts';
+import { loseResponse, simulate } from './tapped-client.ts';
 
 const increments = (count: number, options: IncrOptions & { by?: number } = {}) =>
   Array.from({ length: count }, () => ({ op: 'incr', key: 'k', ...options }) as const);

@@ -1,8 +1,8 @@
 /** The client when another cluster appears at its addresses. */
 import { beforeEach, describe, expect, it } from 'vitest';
-import { type HttpRequest, LockLost, QuorateClient, type QuorateClientOptions } from '../../../src/kv/client/index.js';
-import { SimClock } from '../../support/clock.js';
-import { SimCluster } from '../../support/sim-cluster.js';
+import { type HttpRequest, LockLost, QuorateClient, type QuorateClientOptions } from '../../../src/kv/client/index.ts';
+import { SimClock } from '../../support/clock.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
 
 const NODES = ['n1', 'n2', 'n3'];
 let a: SimCluster;

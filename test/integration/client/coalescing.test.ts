@@ -1,9 +1,9 @@
 /** Coalesced calls behave like single ones. */
 import { expect, test } from 'vitest';
-import type { HttpSend, QuorateClient } from '../../../src/kv/client/index.js';
-import { problem } from '../../kv/client/fake-cluster.js';
-import { keysNamed, mapOf, ownerOf } from '../scenarios/helpers.js';
-import { loseResponse, simulate, TappedClient } from './tapped-client.js';
+import type { HttpSend, QuorateClient } from '../../../src/kv/client/index.ts';
+import { problem } from '../../kv/client/fake-cluster.ts';
+import { keysNamed, mapOf, ownerOf } from '../scenarios/helpers.ts';
+import { loseResponse, simulate, TappedClient } from './tapped-client.ts';
 
 const KEYS = keysNamed('k', 100);
 const pathsOf = (tap: TappedClient) => tap.sent.splice(0).map(({ url }) => new URL(url).pathname);

@@ -1,8 +1,8 @@
 /** What an application can do on one shard, it can do on many. */
 import { describe, expect, test } from 'vitest';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { TappedClient } from './tapped-client.js';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { TappedClient } from './tapped-client.ts';
 
 const KIB = 1024;
 

@@ -1,10 +1,10 @@
 /** JSON helpers, updates, batches and sessions of the client. */
 import { expect, expectTypeOf, test } from 'vitest';
 import * as z from 'zod';
-import type { IncrResult } from '../../../src/kv/client/index.js';
-import { problem } from '../../kv/client/fake-cluster.js';
-import { keysNamed, nodeIds } from '../scenarios/helpers.js';
-import { loseResponse, simulate, TappedClient } from './tapped-client.js';
+import type { IncrResult } from '../../../src/kv/client/index.ts';
+import { problem } from '../../kv/client/fake-cluster.ts';
+import { keysNamed, nodeIds } from '../scenarios/helpers.ts';
+import { loseResponse, simulate, TappedClient } from './tapped-client.ts';
 
 test('stores, validates and types JSON', () =>
   simulate(async ({ client }) => {

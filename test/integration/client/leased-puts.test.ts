@@ -1,7 +1,7 @@
 /** Concurrent puts with one lease, which the client joins into transactions. */
 import { expect, test } from 'vitest';
-import { NotSent, type PutOptions, type QuorateClient } from '../../../src/kv/client/index.js';
-import { loseResponse, simulate, TappedClient } from './tapped-client.js';
+import { NotSent, type PutOptions, type QuorateClient } from '../../../src/kv/client/index.ts';
+import { loseResponse, simulate, TappedClient } from './tapped-client.ts';
 
 const names = (count: number): string[] => Array.from({ length: count }, (_, i) => `{a}${i}`);
 const outcomeOf = (put: Promise<{ version: number }>) =>

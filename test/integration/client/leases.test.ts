@@ -1,8 +1,8 @@
 /** The client's leases: renewal in the background, their loss, and keys that are written with them. */
 import { once } from 'node:events';
 import { expect, test } from 'vitest';
-import { LeaseLost, NotSent } from '../../../src/kv/client/index.js';
-import { loseResponse, simulate } from './tapped-client.js';
+import { LeaseLost, NotSent } from '../../../src/kv/client/index.ts';
+import { loseResponse, simulate } from './tapped-client.ts';
 
 const TTL = { ttlMs: 3_000 };
 

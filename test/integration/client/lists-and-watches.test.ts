@@ -1,7 +1,7 @@
 /** The cursors and the JSON forms of lists and watches. */
 import { expect, test } from 'vitest';
-import type { ListedPage } from '../../../src/kv/client/index.js';
-import { simulate } from './tapped-client.js';
+import type { ListedPage } from '../../../src/kv/client/index.ts';
+import { simulate } from './tapped-client.ts';
 
 test('accepts every cursor that a list or a watch returns', { tags: 'slow' }, () =>
   simulate(async ({ client }) => {

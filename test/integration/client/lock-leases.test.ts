@@ -1,8 +1,8 @@
 /** What a lock costs a client that reuses its leases, and that no acquisition is affected by an earlier one. */
 import { expect, test } from 'vitest';
-import type { HttpRequest, Lock, LockOptions, QuorateClient } from '../../../src/kv/client/index.js';
-import type { SimCluster } from '../scenarios/helpers.js';
-import { simulate, TappedClient } from './tapped-client.js';
+import type { HttpRequest, Lock, LockOptions, QuorateClient } from '../../../src/kv/client/index.ts';
+import type { SimCluster } from '../scenarios/helpers.ts';
+import { simulate, TappedClient } from './tapped-client.ts';
 
 const CYCLES = 150;
 

@@ -1,7 +1,7 @@
 /** A lock and a record with the same name. */
 import { expect, test } from 'vitest';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { simulate } from './tapped-client.js';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import { simulate } from './tapped-client.ts';
 
 const KEY = 'users/42';
 const NOT_A_LOCK = { code: 'conflict', message: expect.stringContaining('users/42 is not a lock') };

@@ -8,8 +8,8 @@ import {
   NotSent,
   OutcomeUnknown,
   type QuorateClient,
-} from '../../../src/kv/client/index.js';
-import { breakLock, simulate, TappedClient } from './tapped-client.js';
+} from '../../../src/kv/client/index.ts';
+import { breakLock, simulate, TappedClient } from './tapped-client.ts';
 
 const isAcquire = ({ method, url }: HttpRequest) => method === 'POST' && url.includes('/v1/locks/');
 const isPoll = ({ url }: HttpRequest) => url.includes('wait=');

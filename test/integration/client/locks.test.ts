@@ -1,9 +1,9 @@
 /** Locks and elections under lost responses, pauses, clock jumps and failover. */
 import { once } from 'node:events';
 import { expect, test } from 'vitest';
-import { type Lock, LockLost, LockTimeout, NotSent, type QuorateClient } from '../../../src/kv/client/index.js';
-import { unwrap } from '../scenarios/helpers.js';
-import { breakLock, loseResponse, simulate } from './tapped-client.js';
+import { type Lock, LockLost, LockTimeout, NotSent, type QuorateClient } from '../../../src/kv/client/index.ts';
+import { unwrap } from '../scenarios/helpers.ts';
+import { breakLock, loseResponse, simulate } from './tapped-client.ts';
 
 const TTL = { ttlMs: 3_000 };
 const guardedWrite = async (client: QuorateClient, lock: Lock) =>

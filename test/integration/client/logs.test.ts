@@ -1,7 +1,7 @@
 /** Logs in the client: appends, reading, following and trimming, on a simulated cluster. */
 import { expect, test } from 'vitest';
-import { type Log, type LogReadOptions, LogTruncated } from '../../../src/kv/client/index.js';
-import { loseResponse, simulate } from './tapped-client.js';
+import { type Log, type LogReadOptions, LogTruncated } from '../../../src/kv/client/index.ts';
+import { loseResponse, simulate } from './tapped-client.ts';
 
 const LOG = '{t}/log';
 const entryKey = (position: number): string => `${LOG}/${String(position).padStart(20, '0')}`;

@@ -1,12 +1,12 @@
 /** What an application and an operator see while one of six shards has no majority, or a node is frozen. */
 import { describe, expect, it } from 'vitest';
-import type { QuorateError } from '../../../src/kv/client/index.js';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { call } from '../routing/http-calls.js';
-import { LOST, start } from '../routing/lost-shard-scene.js';
-import { afterFirst, keyOn, send, transfer } from '../txn/helpers.js';
-import { TappedClient } from './tapped-client.js';
+import type { QuorateError } from '../../../src/kv/client/index.ts';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { call } from '../routing/http-calls.ts';
+import { LOST, start } from '../routing/lost-shard-scene.ts';
+import { afterFirst, keyOn, send, transfer } from '../txn/helpers.ts';
+import { TappedClient } from './tapped-client.ts';
 
 const SHARD_LOST = { code: 'no_leader', problem: { shard: 's1', reason: 'shard_lost' } };
 const LOCK_TEXT = /key ".+" on s\d is locked by a transaction that only s1 can decide.*quorate recover/;

@@ -1,9 +1,9 @@
 /** Runs the examples of docs/applications/modelling.md, and checks the results and costs in their comments. */
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { onApply } from '../txn/helpers.js';
-import { simulate, TappedClient } from './tapped-client.js';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import { onApply } from '../txn/helpers.ts';
+import { simulate, TappedClient } from './tapped-client.ts';
 
 const read = (page: string): string => readFileSync(new URL(`../../../docs/${page}.md`, import.meta.url), 'utf8');
 const GUIDE = read('applications/modelling');

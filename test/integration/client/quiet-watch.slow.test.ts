@@ -1,6 +1,6 @@
 /** The saved cursor of a watch whose keys do not change while others do. */
 import { expect, test } from 'vitest';
-import { simulate } from './tapped-client.js';
+import { simulate } from './tapped-client.ts';
 
 const RETENTION_MS = 2_000;
 

@@ -1,7 +1,7 @@
 /** Settling an unknown outcome of `transact()` or `update()`. */
 import { describe, expect, test } from 'vitest';
-import { NotSent, OutcomeUnknown, type QuorateClient } from '../../../src/kv/client/index.js';
-import { loseResponse, simulate, type TappedClient } from './tapped-client.js';
+import { NotSent, OutcomeUnknown, type QuorateClient } from '../../../src/kv/client/index.ts';
+import { loseResponse, simulate, type TappedClient } from './tapped-client.ts';
 
 const options = { timeoutMs: 500 };
 const CALLS = {

@@ -1,9 +1,9 @@
 /** `snapshots()` on a simulated cluster. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { NotSent, type QuorateClient, type Snapshot } from '../../../src/kv/client/index.js';
-import { Participant } from '../../../src/kv/data/txn/participant.js';
-import { keyOn } from '../txn/helpers.js';
-import { simulate, type TappedClient } from './tapped-client.js';
+import { NotSent, type QuorateClient, type Snapshot } from '../../../src/kv/client/index.ts';
+import { Participant } from '../../../src/kv/data/txn/participant.ts';
+import { keyOn } from '../txn/helpers.ts';
+import { simulate, type TappedClient } from './tapped-client.ts';
 
 const prefix = 'c/';
 const TOO_LARGE = { code: 'value_too_large', message: expect.stringContaining('1000 keys and 4 MiB') };

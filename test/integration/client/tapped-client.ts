@@ -7,9 +7,9 @@ import {
   type Lock,
   QuorateClient,
   type QuorateClientOptions,
-} from '../../../src/kv/client/index.js';
-import { SimClock } from '../../support/clock.js';
-import { nodeIds, SimCluster } from '../scenarios/helpers.js';
+} from '../../../src/kv/client/index.ts';
+import { SimClock } from '../../support/clock.ts';
+import { nodeIds, SimCluster } from '../scenarios/helpers.ts';
 
 type Interceptor = (request: HttpRequest, forward: () => Promise<HttpResponse>) => Promise<HttpResponse>;
 

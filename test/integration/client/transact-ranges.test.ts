@@ -1,7 +1,7 @@
 /** Ranges in `transact()` and `txn()`, on a simulated cluster. */
 import { expect, test } from 'vitest';
-import type { QuorateClient, TransactListOptions, TransactScope } from '../../../src/kv/client/index.js';
-import { simulate } from './tapped-client.js';
+import type { QuorateClient, TransactListOptions, TransactScope } from '../../../src/kv/client/index.ts';
+import { simulate } from './tapped-client.ts';
 
 const upTo = (length: number): number[] => Array.from({ length }, (_, index) => index);
 const putAll = (client: QuorateClient, keys: string[]) => Promise.all(keys.map((key) => client.put(key, '1')));

@@ -1,7 +1,7 @@
 /** `transact()`, and the client's options for expiry, on a simulated cluster. */
 import { expect, test } from 'vitest';
-import type { QuorateClient, TransactScope } from '../../../src/kv/client/index.js';
-import { loseResponse, simulate, TappedClient } from './tapped-client.js';
+import type { QuorateClient, TransactScope } from '../../../src/kv/client/index.ts';
+import { loseResponse, simulate, TappedClient } from './tapped-client.ts';
 
 const numberAt = async (tx: TransactScope, key: string) => (await tx.getJson<number>(key))?.value ?? 0;
 const textAt = async (client: QuorateClient, key: string) => (await client.get(key))?.value.toString() ?? null;

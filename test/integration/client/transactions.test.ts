@@ -1,7 +1,7 @@
 /** The transaction builder. */
 import { expect, expectTypeOf, test } from 'vitest';
-import type { GetResult, IncrResult } from '../../../src/kv/client/index.js';
-import { loseResponse, simulate } from './tapped-client.js';
+import type { GetResult, IncrResult } from '../../../src/kv/client/index.ts';
+import { loseResponse, simulate } from './tapped-client.ts';
 
 test('returns the typed results of the branch that ran, once', () =>
   simulate(async ({ client, tap }) => {

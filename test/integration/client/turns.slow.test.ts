@@ -1,7 +1,7 @@
 /** Conflicting calls of `transact()` and `update()`, within one client and across clients. */
 import { expect, test } from 'vitest';
-import type { CallOptions, QuorateClient } from '../../../src/kv/client/index.js';
-import { simulate, TappedClient } from './tapped-client.js';
+import type { CallOptions, QuorateClient } from '../../../src/kv/client/index.ts';
+import { simulate, TappedClient } from './tapped-client.ts';
 
 const times = <T>(length: number, call: (i: number) => Promise<T>) =>
   Promise.all(Array.from({ length }, (_, i) => call(i)));

@@ -1,8 +1,8 @@
 /** A simulated cluster with wrong wall clocks. */
 import { describe, expect, it } from 'vitest';
-import { keyRecord } from '../../kv/tools/backup/sample-backup.js';
-import { backupOf, Destination } from '../../sim/restore/destination.js';
-import { get, put, SimCluster } from '../../support/sim-cluster.js';
+import { keyRecord } from '../../kv/tools/backup/sample-backup.ts';
+import { backupOf, Destination } from '../../sim/restore/destination.ts';
+import { get, put, SimCluster } from '../../support/sim-cluster.ts';
 
 const HOUR_MS = 3_600_000;
 const YEAR_MS = 8_760 * HOUR_MS;

@@ -1,10 +1,10 @@
 /** Checks that what a node sends grows at most linearly with the cluster. `npm run bench -- nodes-sim` has 100 nodes. */
 import { expect, it } from 'vitest';
-import { runScenario } from '../../bench/nodes/scenario.js';
-import { withSimulation } from '../../bench/nodes/simulated.js';
-import { nodeIds } from '../../bench/nodes/testbed.js';
-import { measureTraffic } from '../../bench/nodes/traffic.js';
-import { SimCluster } from '../../support/sim-cluster.js';
+import { runScenario } from '../../bench/nodes/scenario.ts';
+import { withSimulation } from '../../bench/nodes/simulated.ts';
+import { nodeIds } from '../../bench/nodes/testbed.ts';
+import { measureTraffic } from '../../bench/nodes/traffic.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
 
 /** The mean traffic of a node per running peer, with all nodes up and with a third of them down. */
 async function trafficPerPeer(nodes: number) {

@@ -1,6 +1,6 @@
 /** Distribution of shard maps in a simulated cluster. */
 import { describe, expect, it } from 'vitest';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const CONTROLLER = 0;
 

@@ -1,12 +1,12 @@
 /** TTLs in a cluster where n1 restarts with a wrong clock, behind a link that is too slow to reveal the whole error. */
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import type { KvRecord } from '../../../src/kv/api/data/keys.js';
-import { leaseKey } from '../../../src/kv/api/format/lease-codec.js';
-import { Replica } from '../../../src/raft/runtime/replica.js';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { SIM_EPOCH_MS } from '../../support/clock.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { SimRedis } from '../../support/sim-redis.js';
+import type { KvRecord } from '../../../src/kv/api/data/keys.ts';
+import { leaseKey } from '../../../src/kv/api/format/lease-codec.ts';
+import { Replica } from '../../../src/raft/runtime/replica.ts';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
+import { SIM_EPOCH_MS } from '../../support/clock.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { SimRedis } from '../../support/sim-redis.ts';
 
 const TTL_MS = 8_000;
 /** The round trip of the fast links, and rounding. */

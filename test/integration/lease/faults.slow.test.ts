@@ -1,14 +1,14 @@
 /** Leases during outages, moves and restores. */
 import { expect, it, vi } from 'vitest';
-import { leaseKey } from '../../../src/kv/api/format/lease-codec.js';
-import { Leases } from '../../../src/kv/data/lease/leases.js';
-import { Finisher } from '../../../src/kv/data/txn/finisher.js';
-import { backupOf, Destination } from '../../sim/restore/destination.js';
-import { collectBackup } from '../../support/collect-backup.js';
-import { dropMessages } from '../../support/transport/raft-frames.js';
-import { reshard } from '../scenarios/helpers.js';
-import { afterFirst, keyOn, SOLO_STEPS, useSoloCommits } from '../txn/helpers.js';
-import { LeaseCluster } from './lease-cluster.js';
+import { leaseKey } from '../../../src/kv/api/format/lease-codec.ts';
+import { Leases } from '../../../src/kv/data/lease/leases.ts';
+import { Finisher } from '../../../src/kv/data/txn/finisher.ts';
+import { backupOf, Destination } from '../../sim/restore/destination.ts';
+import { collectBackup } from '../../support/collect-backup.ts';
+import { dropMessages } from '../../support/transport/raft-frames.ts';
+import { reshard } from '../scenarios/helpers.ts';
+import { afterFirst, keyOn, SOLO_STEPS, useSoloCommits } from '../txn/helpers.ts';
+import { LeaseCluster } from './lease-cluster.ts';
 
 /** Returns a lease of s1 with a key on each shard. */
 async function leaseWithKeys(cluster: LeaseCluster, ttl: string) {

@@ -1,11 +1,11 @@
 /** Writes to the key of a held lock. */
 import { expect, it } from 'vitest';
-import { MAX_BATCH_OPS } from '../../../src/kv/api/limits/cluster-limits.js';
-import { OK } from '../../../src/kv/chaos/support/resp-client.js';
-import { LEVEL_3, LEVEL_4 } from '../../../src/shardctrl/index.js';
-import { error, start as startRedis, times } from '../redis/helpers.js';
-import { ownerOf } from '../watch/test-watch.js';
-import { LeaseCluster } from './lease-cluster.js';
+import { MAX_BATCH_OPS } from '../../../src/kv/api/limits/cluster-limits.ts';
+import { OK } from '../../../src/kv/chaos/support/resp-client.ts';
+import { LEVEL_3, LEVEL_4 } from '../../../src/shardctrl/index.ts';
+import { error, start as startRedis, times } from '../redis/helpers.ts';
+import { ownerOf } from '../watch/test-watch.ts';
+import { LeaseCluster } from './lease-cluster.ts';
 
 const LOCK = 'm/lock';
 const HELD = { status: 409, code: 'lock_held' };

@@ -1,14 +1,14 @@
 /** Late requests under clock faults and in queues, and the cleanup of ended leases under further faults. */
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { Reserved } from '../../../src/kv/api/data/reserved-keys.js';
-import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
-import { WriteDeadlines } from '../../../src/kv/cluster/time/write-deadlines.js';
-import type { DueRecord } from '../../../src/kv/storage/store/index.js';
-import { CONTROLLER_GROUP } from '../../../src/shardctrl/index.js';
-import { dropMessages } from '../../support/transport/raft-frames.js';
-import { requestedMethod } from '../../support/transport/rpc-frames.js';
-import { afterFirst, keyOn, transfer, useSoloCommits } from '../txn/helpers.js';
-import { LeaseCluster } from './lease-cluster.js';
+import { Reserved } from '../../../src/kv/api/data/reserved-keys.ts';
+import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { WriteDeadlines } from '../../../src/kv/cluster/time/write-deadlines.ts';
+import type { DueRecord } from '../../../src/kv/storage/store/index.ts';
+import { CONTROLLER_GROUP } from '../../../src/shardctrl/index.ts';
+import { dropMessages } from '../../support/transport/raft-frames.ts';
+import { requestedMethod } from '../../support/transport/rpc-frames.ts';
+import { afterFirst, keyOn, transfer, useSoloCommits } from '../txn/helpers.ts';
+import { LeaseCluster } from './lease-cluster.ts';
 
 const followerOf = ({ sim }: LeaseCluster, group: number): string =>
   ['n1', 'n2'].find((id) => id !== sim.leaderOf(group))!;

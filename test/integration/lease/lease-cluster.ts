@@ -1,9 +1,9 @@
 /** Sends requests for leases and locks to a simulated cluster. */
 import { expect, onTestFinished } from 'vitest';
-import { leaseKey } from '../../../src/kv/api/format/lease-codec.js';
-import { ALL_SLOTS, slotOfKey } from '../../../src/shardctrl/index.js';
-import { serveRequest } from '../../support/sim-api.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { leaseKey } from '../../../src/kv/api/format/lease-codec.ts';
+import { ALL_SLOTS, slotOfKey } from '../../../src/shardctrl/index.ts';
+import { serveRequest } from '../../support/sim-api.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 interface Options {
   readonly node?: string;

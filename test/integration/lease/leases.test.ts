@@ -1,11 +1,11 @@
 /** Leases over HTTP, without faults. */
 import { describe, expect, it } from 'vitest';
-import { RESERVED_START } from '../../../src/kv/api/data/reserved-keys.js';
-import { MAX_LEASE_KEYS } from '../../../src/kv/api/limits/cluster-limits.js';
-import { secureCluster } from '../auth/secure-cluster.js';
-import { afterFirst, keyOn } from '../txn/helpers.js';
-import { TestWatch } from '../watch/test-watch.js';
-import { LeaseCluster } from './lease-cluster.js';
+import { RESERVED_START } from '../../../src/kv/api/data/reserved-keys.ts';
+import { MAX_LEASE_KEYS } from '../../../src/kv/api/limits/cluster-limits.ts';
+import { secureCluster } from '../auth/secure-cluster.ts';
+import { afterFirst, keyOn } from '../txn/helpers.ts';
+import { TestWatch } from '../watch/test-watch.ts';
+import { LeaseCluster } from './lease-cluster.ts';
 
 const names = (count: number, prefix = 'k'): string[] => Array.from({ length: count }, (_, i) => `${prefix}${i}`);
 

@@ -1,9 +1,9 @@
 /** Fair locks over HTTP. */
 import { expect, it } from 'vitest';
-import { MAX_LOCK_HOLDER_BYTES, MAX_LOCK_QUEUE_BYTES } from '../../../src/kv/api/limits/cluster-limits.js';
-import { LEVEL_3 } from '../../../src/shardctrl/index.js';
-import { ownerOf, TestWatch } from '../watch/test-watch.js';
-import { LeaseCluster } from './lease-cluster.js';
+import { MAX_LOCK_HOLDER_BYTES, MAX_LOCK_QUEUE_BYTES } from '../../../src/kv/api/limits/cluster-limits.ts';
+import { LEVEL_3 } from '../../../src/shardctrl/index.ts';
+import { ownerOf, TestWatch } from '../watch/test-watch.ts';
+import { LeaseCluster } from './lease-cluster.ts';
 
 const acquire = (lease: string, query = ''): string => `POST /v1/locks/a/l?lease=${lease}${query}`;
 const release = (lease: string): string => `DELETE /v1/locks/a/l?lease=${lease}`;

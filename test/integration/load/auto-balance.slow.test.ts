@@ -1,10 +1,10 @@
 /** Sustained overload and automatic balancing on a simulated cluster. */
 
 import { expect, it } from 'vitest';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { keysOfShard } from '../scenarios/helpers.js';
-import { balance, sendLoad, tagsOf } from './helpers.js';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
+import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { keysOfShard } from '../scenarios/helpers.ts';
+import { balance, sendLoad, tagsOf } from './helpers.ts';
 
 it('does not move slots to a shard with full disks', async () => {
   const cluster = await SimCluster.healthy({ nodes: 9, shards: 3, seed: 1 });

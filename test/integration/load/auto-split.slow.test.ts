@@ -1,7 +1,7 @@
 /** Automatic splits on a simulated cluster. */
 import { expect, it, vi } from 'vitest';
-import { Budget } from '../../../src/kv/config/resources/budget.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { Budget } from '../../../src/kv/config/resources/budget.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const VALUE = 'v'.repeat(1_000);
 

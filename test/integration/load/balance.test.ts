@@ -1,14 +1,14 @@
 /** Load reporting and balancing on a simulated cluster. */
 
 import { describe, expect, it } from 'vitest';
-import type { AdminContext } from '../../../src/kv/server/admin/admin-context.js';
-import { dryRunBalance } from '../../../src/kv/server/admin/plans/dry-run.js';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { mapOf } from '../../shardctrl/support/map-of.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { keyOn, send, transfer } from '../txn/helpers.js';
-import { balance, sendLoad, tagsOf } from './helpers.js';
+import type { AdminContext } from '../../../src/kv/server/admin/admin-context.ts';
+import { dryRunBalance } from '../../../src/kv/server/admin/plans/dry-run.ts';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
+import { mapOf } from '../../shardctrl/support/map-of.ts';
+import { SimClock, SimScheduler } from '../../support/clock.ts';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { keyOn, send, transfer } from '../txn/helpers.ts';
+import { balance, sendLoad, tagsOf } from './helpers.ts';
 
 const hot = async (cluster: SimCluster, id: string, limit = 10) =>
   unwrap(await cluster.settle(cluster.node(id).admin.hot({ limit }, 3_000)));

@@ -1,7 +1,7 @@
 /** Generates client load on a simulated cluster and reads its balance. */
 
-import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
-import { get, put, type SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.ts';
+import { get, put, type SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 /** The first `count` hash tags whose slots the shard owns. */
 export function tagsOf(cluster: SimCluster, shard: number, count: number): string[] {

@@ -1,8 +1,8 @@
 /** Copies that take many calls, or that compete with fast writers, all with default settings. */
 import { describe, expect, it, vi } from 'vitest';
-import { HeldWrites } from '../../../src/kv/cluster/executor/held-writes.js';
-import { CONTROLLER_GROUP, slotOfKey } from '../../../src/shardctrl/index.js';
-import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { HeldWrites } from '../../../src/kv/cluster/executor/held-writes.ts';
+import { CONTROLLER_GROUP, slotOfKey } from '../../../src/shardctrl/index.ts';
+import { put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const VALUE = 'v'.repeat(32 * 1024);
 const SLOT = slotOfKey(Buffer.from('{b}'));

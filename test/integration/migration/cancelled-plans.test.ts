@@ -3,8 +3,8 @@
  * each phase lasts until the cancellation commits.
  */
 import { describe, expect, it } from 'vitest';
-import type { MoveEndingView, PlanView } from '../../../src/kv/api/index.js';
-import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
+import type { MoveEndingView, PlanView } from '../../../src/kv/api/index.ts';
+import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.ts';
 import {
   containsSlot,
   eachSlot,
@@ -14,9 +14,9 @@ import {
   type SlotRanges,
   SlotState,
   slotOfKey,
-} from '../../../src/shardctrl/index.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { requestedMethod } from '../../support/transport/rpc-frames.js';
+} from '../../../src/shardctrl/index.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { requestedMethod } from '../../support/transport/rpc-frames.ts';
 
 const SLOTS: SlotRanges = [[0, 99]];
 const KEYS = Array.from({ length: 4_000 }, (_, i) => `key-${i}`).filter((key) =>

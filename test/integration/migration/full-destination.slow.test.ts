@@ -1,9 +1,9 @@
 /** A destination with full disks has a leader and serves reads, but cannot commit. */
 import { describe, expect, it } from 'vitest';
-import type { GroupId } from '../../../src/raft/index.js';
-import { SlotState } from '../../../src/shardctrl/index.js';
-import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { keyIn } from './isolated-move.js';
+import type { GroupId } from '../../../src/raft/index.ts';
+import { SlotState } from '../../../src/shardctrl/index.ts';
+import { put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { keyIn } from './isolated-move.ts';
 
 class Fixture {
   readonly cluster: SimCluster;

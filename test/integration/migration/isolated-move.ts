@@ -1,8 +1,8 @@
 /** A single-slot move in a cluster where the controller can lose its quorum without affecting either shard. */
 import { expect } from 'vitest';
-import type { GroupId, NodeId } from '../../../src/raft/index.js';
-import { SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import type { GroupId, NodeId } from '../../../src/raft/index.ts';
+import { SlotState, slotOfKey } from '../../../src/shardctrl/index.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 export interface IsolatedMove {
   readonly cluster: SimCluster;

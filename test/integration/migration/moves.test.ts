@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import type { KvOutcome, ListOutcome } from '../../../src/kv/node/index.js';
-import { CONTROLLER_GROUP, containsSlot, SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
-import { get, listRequest, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { dropMessages, hasEntries } from '../../support/transport/raft-frames.js';
+import type { KvOutcome, ListOutcome } from '../../../src/kv/node/index.ts';
+import { CONTROLLER_GROUP, containsSlot, SlotState, slotOfKey } from '../../../src/shardctrl/index.ts';
+import { get, listRequest, put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { dropMessages, hasEntries } from '../../support/transport/raft-frames.ts';
 
 const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);
 const STEP_MS = 0.1;

@@ -1,7 +1,7 @@
 /** The source leader recovers moves while the controller has no quorum. */
 import { expect, it } from 'vitest';
-import { SlotState } from '../../../src/shardctrl/index.js';
-import { expectMoveCompletes, startIsolatedMove } from './isolated-move.js';
+import { SlotState } from '../../../src/shardctrl/index.ts';
+import { expectMoveCompletes, startIsolatedMove } from './isolated-move.ts';
 
 it.each([
   ['', false],

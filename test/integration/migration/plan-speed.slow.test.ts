@@ -1,9 +1,9 @@
 /** Plans on a cluster whose clients leave nothing to spare, so that every throttle is at its minimum. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { FairShare } from '../../../src/kv/cluster/throttle/fair-share.js';
-import { RateController } from '../../../src/kv/cluster/throttle/rate-controller.js';
-import type { WorkKind } from '../../../src/kv/cluster/throttle/work.js';
-import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { FairShare } from '../../../src/kv/cluster/throttle/fair-share.ts';
+import { RateController } from '../../../src/kv/cluster/throttle/rate-controller.ts';
+import type { WorkKind } from '../../../src/kv/cluster/throttle/work.ts';
+import { put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const MIB = 2 ** 20;
 const VALUE = 'v'.repeat(128 * 1024);

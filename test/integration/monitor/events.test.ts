@@ -1,6 +1,6 @@
 /** The events that nodes log, as the API returns them. */
 import { beforeEach, expect, it } from 'vitest';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 let cluster: SimCluster;
 

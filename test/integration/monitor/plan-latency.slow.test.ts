@@ -1,6 +1,6 @@
 /** The longest pause and the clients' latency in a plan's status. */
 import { expect, it } from 'vitest';
-import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const status = async (cluster: SimCluster, node: string, id: string) =>
   unwrap(await cluster.settle(cluster.node(node).admin.plan({ id }, 8_000)));

@@ -1,6 +1,6 @@
 /** Cluster-wide statistics. */
 import { expect, it } from 'vitest';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const stats = async (cluster: SimCluster, window_s = 300) =>
   unwrap(await cluster.settle(cluster.node('n1').admin.stats({ window_s }, 8_000)));

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { formatSlots } from '../../../src/shardctrl/index.js';
-import { SimCluster } from '../../support/sim-cluster.js';
+import { formatSlots } from '../../../src/shardctrl/index.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
 
 it('claims initial slots even if a move reaches the shard first', async () => {
   const idle: string[] = [];

@@ -1,6 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
-import { ControllerStateMachine } from '../../../src/shardctrl/index.js';
-import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { ControllerStateMachine } from '../../../src/shardctrl/index.ts';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const CONTROLLER = 0;
 

@@ -1,6 +1,6 @@
 /** What a node keeps of its logs when it stops cleanly. */
 import { expect, it } from 'vitest';
-import { SimCluster } from '../../support/sim-cluster.js';
+import { SimCluster } from '../../support/sim-cluster.ts';
 
 const VALUE = 'v'.repeat(1_000);
 

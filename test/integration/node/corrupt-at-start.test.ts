@@ -1,7 +1,7 @@
 /** A replica that is too corrupt to open must still be visible to operators. */
 import { expect, it } from 'vitest';
-import { scraperOf } from '../../support/scrape.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { scraperOf } from '../../support/scrape.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 async function restartWithCorruptReplica() {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });

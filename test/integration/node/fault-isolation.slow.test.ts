@@ -1,8 +1,8 @@
 /** A failing shard or disk must not affect the rest of the cluster. */
 import { describe, expect, it } from 'vitest';
-import type { KvOutcome } from '../../../src/kv/node/index.js';
-import { errorOf, get, put, SimCluster } from '../../support/sim-cluster.js';
-import { keysOfShard } from '../scenarios/helpers.js';
+import type { KvOutcome } from '../../../src/kv/node/index.ts';
+import { errorOf, get, put, SimCluster } from '../../support/sim-cluster.ts';
+import { keysOfShard } from '../scenarios/helpers.ts';
 
 /** Writes and reads each key in turn and returns the highest latency in ms. */
 async function maxLatencyMs(cluster: SimCluster, id: string, keys: readonly string[]): Promise<number> {

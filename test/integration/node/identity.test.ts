@@ -1,6 +1,6 @@
 /** A node that returns with a lost, outdated or foreign disk must not take part in any quorum. */
 import { describe, expect, it, vi } from 'vitest';
-import { SimCluster } from '../../support/sim-cluster.js';
+import { SimCluster } from '../../support/sim-cluster.ts';
 
 describe('a restarted node', () => {
   it('is rejected with a wiped disk, and neither votes nor gets replicas', { tags: 'slow' }, async () => {

@@ -1,6 +1,6 @@
 /** What an orchestrator relies on when it starts all nodes from one configuration, in any order. */
 import { expect, test } from 'vitest';
-import { SimCluster } from '../../support/sim-cluster.js';
+import { SimCluster } from '../../support/sim-cluster.ts';
 
 test('admits a node that began to join before the cluster existed', { tags: 'slow' }, async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 2 });

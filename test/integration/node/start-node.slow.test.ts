@@ -5,16 +5,14 @@ import { createServer } from 'node:net';
 import { dirname, join } from 'node:path';
 import { pino } from 'pino';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import * as limits from '../../../src/kv/config/resources/process-limits.js';
-import { ClusterNode } from '../../../src/kv/node/cluster-node.js';
-import { openIdentity, saveIdentity, savePeers } from '../../../src/kv/node/identity.js';
-import { type KvRequest, loadNodeConfig, type RunningNode, startNode } from '../../../src/kv/node/index.js';
-import { saveFence } from '../../../src/kv/node/marker-files.js';
-import * as raft from '../../../src/raft/index.js';
-import { freePorts } from '../../e2e/support/ports.js';
-import { workerUrl } from '../../raft/log/bundled-worker.js';
-import { get, put } from '../../support/sim-cluster.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
+import * as limits from '../../../src/kv/config/resources/process-limits.ts';
+import { ClusterNode } from '../../../src/kv/node/cluster-node.ts';
+import { openIdentity, saveIdentity, savePeers } from '../../../src/kv/node/identity.ts';
+import { type KvRequest, loadNodeConfig, type RunningNode, startNode } from '../../../src/kv/node/index.ts';
+import { saveFence } from '../../../src/kv/node/marker-files.ts';
+import { freePorts } from '../../e2e/support/ports.ts';
+import { get, put } from '../../support/sim-cluster.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 let root: string;
 let ports: number[];
@@ -25,9 +23,6 @@ beforeEach(async () => {
   root = temporaryDirectory();
   ports = await freePorts(4);
   logs = [];
-  // The default worker script exists only in the build.
-  const { openLogStorage } = raft;
-  vi.spyOn(raft, 'openLogStorage').mockImplementation((options) => openLogStorage({ ...options, workerUrl }));
 });
 
 afterEach(async () => {

@@ -1,12 +1,12 @@
 /** Tests the repair before a stop, and `ok-to-stop`. */
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.js';
-import { MessageType } from '../../../src/raft/index.js';
-import { FIRST_LEVEL } from '../../../src/shardctrl/index.js';
-import { expectAll, expectSettled, fill, mapOf, membersOf } from '../../support/membership.js';
-import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { dropMessages } from '../../support/transport/raft-frames.js';
-import { delayCheckpoints } from '../split/stalled-split.js';
+import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.ts';
+import { MessageType } from '../../../src/raft/index.ts';
+import { FIRST_LEVEL } from '../../../src/shardctrl/index.ts';
+import { expectAll, expectSettled, fill, mapOf, membersOf } from '../../support/membership.ts';
+import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { dropMessages } from '../../support/transport/raft-frames.ts';
+import { delayCheckpoints } from '../split/stalled-split.ts';
 
 const LIMIT_MS = 40_000;
 /** A stop that waits for no repair. Transferring leaderships without a successor takes 2 s of it. */

@@ -1,6 +1,6 @@
 /** The throttle's wiring on a simulated cluster. */
 import { expect, it } from 'vitest';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 it('limits background work on every node while one node has clients, and only then', async () => {
   const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });

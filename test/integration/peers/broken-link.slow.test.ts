@@ -1,8 +1,8 @@
 /** A link starts to drop packets while requests are in flight, and later delivers what it has held back. */
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { NodeLiveness } from '../../../src/kv/cluster/peers/node-liveness.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { latenciesDuring } from '../../support/sim-latencies.js';
+import { NodeLiveness } from '../../../src/kv/cluster/peers/node-liveness.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { latenciesDuring } from '../../support/sim-latencies.ts';
 
 const CLIENTS = { nodes: ['n1', 'n2', 'n1', 'n2'], pauseMs: 500 };
 

@@ -1,8 +1,8 @@
 /** Helpers to remove a node and check that it has stopped serving. */
 import { expect } from 'vitest';
-import type { Result } from '../../../src/kv/node/index.js';
-import { left } from '../../support/membership.js';
-import { errorOf, get, type SimCluster, unwrap } from '../../support/sim-cluster.js';
+import type { Result } from '../../../src/kv/node/index.ts';
+import { left } from '../../support/membership.ts';
+import { errorOf, get, type SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 export const REMOVED = /was removed from this cluster and no longer serves requests/;
 

@@ -1,8 +1,8 @@
 /** A node learns of its removal when it returns from an outage, and its peers stop sending it requests. */
 import { describe, expect, it } from 'vitest';
-import { fill, joined } from '../../support/membership.js';
-import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { drain, expectNothingServed, REMOVED, removalWarnings, untilDecommissioned } from './decommission-helpers.js';
+import { fill, joined } from '../../support/membership.ts';
+import { put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { drain, expectNothingServed, REMOVED, removalWarnings, untilDecommissioned } from './decommission-helpers.ts';
 
 describe('a node removed permanently while unreachable', () => {
   const outages = {

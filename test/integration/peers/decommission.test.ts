@@ -1,7 +1,7 @@
 /** What a removed node logs, serves and keeps on disk. */
 import { describe, expect, it } from 'vitest';
-import { errorOf, get, put, SimCluster } from '../../support/sim-cluster.js';
-import { drain, expectNothingServed, removalWarnings, untilDecommissioned } from './decommission-helpers.js';
+import { errorOf, get, put, SimCluster } from '../../support/sim-cluster.ts';
+import { drain, expectNothingServed, removalWarnings, untilDecommissioned } from './decommission-helpers.ts';
 
 describe('a node removed while running', () => {
   it('holds no replicas and reports that it can be stopped', async () => {

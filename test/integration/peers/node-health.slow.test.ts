@@ -1,12 +1,12 @@
 /** How a node that runs but does not keep up is reported and avoided, and what must not count as such a node. */
 
 import { describe, expect, it, vi } from 'vitest';
-import type { KvRequest } from '../../../src/kv/api/index.js';
-import type { SimEngine } from '../../support/engine/sim-engine-handle.js';
-import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { hasEntries } from '../../support/transport/raft-frames.js';
-import { reshard } from '../scenarios/helpers.js';
-import { call, rejection, TestWatch } from '../watch/test-watch.js';
+import type { KvRequest } from '../../../src/kv/api/index.ts';
+import type { SimEngine } from '../../support/engine/sim-engine-handle.ts';
+import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { hasEntries } from '../../support/transport/raft-frames.ts';
+import { reshard } from '../scenarios/helpers.ts';
+import { call, rejection, TestWatch } from '../watch/test-watch.ts';
 
 const NODES = ['n1', 'n2', 'n3'];
 const FOREVER_MS = 1e9;

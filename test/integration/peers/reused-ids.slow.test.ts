@@ -1,9 +1,9 @@
 /** The id of a drained node joins again as a new incarnation. */
 import { describe, expect, it } from 'vitest';
-import { hasAnyReplica, incarnationOf } from '../../../src/shardctrl/index.js';
-import { expectAll, expectSettled, fill, joined, mapOf } from '../../support/membership.js';
-import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { drain, expectNothingServed, untilDecommissioned } from './decommission-helpers.js';
+import { hasAnyReplica, incarnationOf } from '../../../src/shardctrl/index.ts';
+import { expectAll, expectSettled, fill, joined, mapOf } from '../../support/membership.ts';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { drain, expectNothingServed, untilDecommissioned } from './decommission-helpers.ts';
 
 const viewOf = async (cluster: SimCluster) => unwrap(await cluster.settle(cluster.node('n2').admin.cluster({}, 8_000)));
 

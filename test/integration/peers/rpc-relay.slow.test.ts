@@ -1,9 +1,9 @@
 /** Moves and membership decisions with a permanently broken link. */
 import { expect, it } from 'vitest';
-import type { GroupId, NodeId } from '../../../src/raft/index.js';
-import { SlotState } from '../../../src/shardctrl/index.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { keyIn } from '../migration/isolated-move.js';
+import type { GroupId, NodeId } from '../../../src/raft/index.ts';
+import { SlotState } from '../../../src/shardctrl/index.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { keyIn } from '../migration/isolated-move.ts';
 
 it.each([
   ['frozen', 3, SlotState.Frozen],

@@ -1,8 +1,8 @@
 /** The link between two nodes stays broken while the other nodes reach both. */
 import { describe, expect, it, vi } from 'vitest';
-import type { GroupId, NodeId } from '../../../src/raft/index.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { keyIn } from '../migration/isolated-move.js';
+import type { GroupId, NodeId } from '../../../src/raft/index.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { keyIn } from '../migration/isolated-move.ts';
 
 const HOURS_MS = 5 * 3_600_000;
 type Link = (cluster: SimCluster, from: NodeId, to: NodeId) => void;

@@ -1,7 +1,7 @@
 /** Nodes restart at addresses that are not in the map, while the controller has no leader to update it. */
 import { describe, expect, it } from 'vitest';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { put, SimCluster } from '../../support/sim-cluster.js';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
+import { put, SimCluster } from '../../support/sim-cluster.ts';
 
 /** Collects the links between these nodes that break from now on. */
 function watchLostLinks(cluster: SimCluster, nodes: readonly string[]): string[] {

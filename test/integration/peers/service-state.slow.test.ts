@@ -1,7 +1,7 @@
 /** When a node takes itself out of service, and when it must not. */
 import { expect, it } from 'vitest';
-import { left } from '../../support/membership.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { left } from '../../support/membership.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const reasonOf = (cluster: SimCluster, id: string) => cluster.node(id).service.reason;
 

@@ -1,8 +1,8 @@
 /** A node that is much slower than its peers gives up its leaderships, and what must not count as such a node. */
 import { describe, expect, it, vi } from 'vitest';
-import type { Resource } from '../../../src/kv/cluster/peers/delay-meter.js';
-import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { slowMachine } from '../../support/slow-machine.js';
+import type { Resource } from '../../../src/kv/cluster/peers/delay-meter.ts';
+import { put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { slowMachine } from '../../support/slow-machine.ts';
 
 let cluster: SimCluster;
 let latenciesMs: number[];

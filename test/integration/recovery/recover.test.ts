@@ -1,12 +1,12 @@
 /** Recovery from a lost majority, in the situations that test/sim/disaster does not produce or cannot judge. */
 import { describe, expect, it } from 'vitest';
-import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
-import { ReplicaCorruptError } from '../../../src/raft/index.js';
-import { isRecovering, rebuildsOf } from '../../../src/shardctrl/index.js';
-import { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { causesOf, expectRestored, mapOf } from '../replacement/helpers.js';
-import { keyOn, onApply, run, send, startMove, together, transfer, useSoloCommits } from '../txn/helpers.js';
-import { keyOf, populatedCluster, slotOf } from '../verify/verify-helpers.js';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.ts';
+import { ReplicaCorruptError } from '../../../src/raft/index.ts';
+import { isRecovering, rebuildsOf } from '../../../src/shardctrl/index.ts';
+import { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { causesOf, expectRestored, mapOf } from '../replacement/helpers.ts';
+import { keyOn, onApply, run, send, startMove, together, transfer, useSoloCommits } from '../txn/helpers.ts';
+import { keyOf, populatedCluster, slotOf } from '../verify/verify-helpers.ts';
 
 const LOST = ['n2', 'n3'];
 

@@ -1,9 +1,9 @@
 import { describe, expect, it, vi } from 'vitest';
-import { OK } from '../../../src/kv/chaos/support/resp-client.js';
-import { MAX_CURSORS } from '../../../src/kv/data/broadcast/cursor-table.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { type SimConnection, SimRedis } from '../../support/sim-redis.js';
-import { reshard } from '../scenarios/helpers.js';
+import { OK } from '../../../src/kv/chaos/support/resp-client.ts';
+import { MAX_CURSORS } from '../../../src/kv/data/broadcast/cursor-table.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { type SimConnection, SimRedis } from '../../support/sim-redis.ts';
+import { reshard } from '../scenarios/helpers.ts';
 
 async function start() {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });

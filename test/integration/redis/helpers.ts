@@ -1,12 +1,12 @@
 import { expect } from 'vitest';
-import type { Resp } from '../../../src/kv/chaos/support/resp-client.js';
-import { findCommand } from '../../../src/kv/redis/commands/table.js';
-import { Workspace } from '../../../src/kv/redis/keyspace/workspace.js';
-import { type Reply, replyOf } from '../../../src/kv/redis/protocol/reply.js';
-import { isScriptUse, runStepwise, type ScriptCall, type ScriptRunner } from '../../../src/kv/redis/steps/step.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { SimRedis } from '../../support/sim-redis.js';
-import { sleep } from '../snapshot/helpers.js';
+import type { Resp } from '../../../src/kv/chaos/support/resp-client.ts';
+import { findCommand } from '../../../src/kv/redis/commands/table.ts';
+import { Workspace } from '../../../src/kv/redis/keyspace/workspace.ts';
+import { type Reply, replyOf } from '../../../src/kv/redis/protocol/reply.ts';
+import { isScriptUse, runStepwise, type ScriptCall, type ScriptRunner } from '../../../src/kv/redis/steps/step.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { SimRedis } from '../../support/sim-redis.ts';
+import { sleep } from '../snapshot/helpers.ts';
 
 export const error = (pattern: RegExp): Resp => ({ '-': expect.stringMatching(pattern) });
 export const times = <T>(count: number, make: (i: number) => T): T[] =>

@@ -1,11 +1,11 @@
 /** Behind a load balancer, the nodes must act as one server: in scripts, PUBSUB and INFO. */
 import { describe, expect, it, vi } from 'vitest';
-import { OK } from '../../../src/kv/chaos/support/resp-client.js';
-import { kvMachineOf, shardReplicas } from '../../../src/kv/cluster/replica/state-access.js';
-import { type SimConnection, SimRedis } from '../../support/sim-redis.js';
-import { secureCluster } from '../auth/secure-cluster.js';
-import { sleep } from '../snapshot/helpers.js';
-import { error, keys, mset, start, times } from './helpers.js';
+import { OK } from '../../../src/kv/chaos/support/resp-client.ts';
+import { kvMachineOf, shardReplicas } from '../../../src/kv/cluster/replica/state-access.ts';
+import { type SimConnection, SimRedis } from '../../support/sim-redis.ts';
+import { secureCluster } from '../auth/secure-cluster.ts';
+import { sleep } from '../snapshot/helpers.ts';
+import { error, keys, mset, start, times } from './helpers.ts';
 
 const LOAD = ['script', 'load', 'incr credits'];
 

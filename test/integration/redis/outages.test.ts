@@ -1,12 +1,12 @@
 /** Pipelines while shards are unavailable: the connection's state, the order of writes, and the time limit. */
 
 import { describe, expect, it, vi } from 'vitest';
-import { OK } from '../../../src/kv/chaos/support/resp-client.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { SimRedis } from '../../support/sim-redis.js';
-import { secureCluster } from '../auth/secure-cluster.js';
-import { sleep } from '../snapshot/helpers.js';
-import { error, times } from './helpers.js';
+import { OK } from '../../../src/kv/chaos/support/resp-client.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { SimRedis } from '../../support/sim-redis.ts';
+import { secureCluster } from '../auth/secure-cluster.ts';
+import { sleep } from '../snapshot/helpers.ts';
+import { error, times } from './helpers.ts';
 
 const LIMIT_MS = 8_300;
 const TRY_AGAIN = error(/^TRYAGAIN/);

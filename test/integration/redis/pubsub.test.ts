@@ -1,12 +1,12 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { OK, type Resp } from '../../../src/kv/chaos/support/resp-client.js';
-import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
-import { BACKLOG, publishMethod } from '../../../src/kv/data/broadcast/message-link.js';
-import { findCommand } from '../../../src/kv/redis/commands/table.js';
-import { Workspace } from '../../../src/kv/redis/keyspace/workspace.js';
-import { runStepwise, type ScriptRunner } from '../../../src/kv/redis/steps/step.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { type SimConnection, SimRedis } from '../../support/sim-redis.js';
+import { OK, type Resp } from '../../../src/kv/chaos/support/resp-client.ts';
+import { Rpc } from '../../../src/kv/cluster/rpc/rpc.ts';
+import { BACKLOG, publishMethod } from '../../../src/kv/data/broadcast/message-link.ts';
+import { findCommand } from '../../../src/kv/redis/commands/table.ts';
+import { Workspace } from '../../../src/kv/redis/keyspace/workspace.ts';
+import { runStepwise, type ScriptRunner } from '../../../src/kv/redis/steps/step.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { type SimConnection, SimRedis } from '../../support/sim-redis.ts';
 
 const error = (text: string) => ({ '-': expect.stringContaining(text) });
 const payloads = ({ messages }: SimConnection): Resp[] => messages.map((message) => (message as Resp[]).at(-1)!);

@@ -1,12 +1,12 @@
 /** Channels and the commands on a whole database stay within a token's grants. */
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { UNLIMITED } from '../../../src/kv/api/limits/allowance.js';
-import { OK, type Resp } from '../../../src/kv/chaos/support/resp-client.js';
-import { Workspace } from '../../../src/kv/redis/keyspace/workspace.js';
-import { ROOT_TOKEN } from '../../support/sim-auth.js';
-import { unwrap } from '../../support/sim-cluster.js';
-import { type SimConnection, SimRedis } from '../../support/sim-redis.js';
-import { secureCluster } from '../auth/secure-cluster.js';
+import { UNLIMITED } from '../../../src/kv/api/limits/allowance.ts';
+import { OK, type Resp } from '../../../src/kv/chaos/support/resp-client.ts';
+import { Workspace } from '../../../src/kv/redis/keyspace/workspace.ts';
+import { ROOT_TOKEN } from '../../support/sim-auth.ts';
+import { unwrap } from '../../support/sim-cluster.ts';
+import { type SimConnection, SimRedis } from '../../support/sim-redis.ts';
+import { secureCluster } from '../auth/secure-cluster.ts';
 
 const NOPERM = { '-': expect.stringMatching(/^NOPERM /) };
 const GRANTS = [

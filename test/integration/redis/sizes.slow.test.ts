@@ -1,12 +1,12 @@
 /** Steps with many keys, large values and large collections. */
 
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { OK, type Resp } from '../../../src/kv/chaos/support/resp-client.js';
-import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import { reshard } from '../scenarios/helpers.js';
-import { keepRunning, sleep } from '../snapshot/helpers.js';
-import { readAll, run, send } from '../txn/helpers.js';
-import { error, keys, mset, start, times } from './helpers.js';
+import { OK, type Resp } from '../../../src/kv/chaos/support/resp-client.ts';
+import { KvStateMachine } from '../../../src/kv/storage/store/index.ts';
+import { reshard } from '../scenarios/helpers.ts';
+import { keepRunning, sleep } from '../snapshot/helpers.ts';
+import { readAll, run, send } from '../txn/helpers.ts';
+import { error, keys, mset, start, times } from './helpers.ts';
 
 describe('an atomic step', () => {
   it('writes 10,000 keys, and applies nothing beyond a limit', async () => {

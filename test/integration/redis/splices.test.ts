@@ -1,8 +1,8 @@
 /** A command that changes part of a value logs only that part. */
 import { afterEach, expect, it, vi } from 'vitest';
-import { LocalExecutor } from '../../../src/kv/cluster/executor/local-executor.js';
-import { LEVEL_4 } from '../../../src/shardctrl/index.js';
-import { keys, start } from './helpers.js';
+import { LocalExecutor } from '../../../src/kv/cluster/executor/local-executor.ts';
+import { LEVEL_4 } from '../../../src/shardctrl/index.ts';
+import { keys, start } from './helpers.ts';
 
 const FIELDS = keys(1_000, 'field').flatMap((field) => [field, 'value']);
 

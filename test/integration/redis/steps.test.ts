@@ -1,14 +1,14 @@
 /** How commands become reads and commits: order, atomicity, limits, expiry and failures. */
 
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { OK, type Resp } from '../../../src/kv/chaos/support/resp-client.js';
-import { Store } from '../../../src/kv/redis/steps/store.js';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { SimRedis } from '../../support/sim-redis.js';
-import { secureCluster } from '../auth/secure-cluster.js';
-import { keepRunning, sleep } from '../snapshot/helpers.js';
-import { error, times } from './helpers.js';
+import { OK, type Resp } from '../../../src/kv/chaos/support/resp-client.ts';
+import { Store } from '../../../src/kv/redis/steps/store.ts';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { SimRedis } from '../../support/sim-redis.ts';
+import { secureCluster } from '../auth/secure-cluster.ts';
+import { keepRunning, sleep } from '../snapshot/helpers.ts';
+import { error, times } from './helpers.ts';
 
 const MIB = 1_048_576;
 const QUEUED = { '+': 'QUEUED' };

@@ -1,8 +1,8 @@
 /** Shared steps of the tests for node replacement and in-place rebuilds. */
 import { expect } from 'vitest';
-import { groupOf, incarnationOf, rebuildsOf } from '../../../src/shardctrl/index.js';
-import type { SimCluster } from '../../support/sim-cluster.js';
-import { KEYS, verify } from '../verify/verify-helpers.js';
+import { groupOf, incarnationOf, rebuildsOf } from '../../../src/shardctrl/index.ts';
+import type { SimCluster } from '../../support/sim-cluster.ts';
+import { KEYS, verify } from '../verify/verify-helpers.ts';
 
 /** The newest map of any running node. */
 export const mapOf = ({ nodes }: SimCluster) => nodes.sort((a, b) => b.maps.epoch - a.maps.epoch)[0]!.maps.map!;

@@ -1,9 +1,9 @@
 /** A node gives up a replica that its disk cannot hold, but only if the group can do without it. */
 import { expect, it } from 'vitest';
-import { groupOf, hasReplicaOn, nodesOf, rebuildsOf } from '../../../src/shardctrl/index.js';
-import { errorOf, put, SimCluster } from '../../support/sim-cluster.js';
-import { verify } from '../verify/verify-helpers.js';
-import { causesOf, mapOf, replicaIdOf } from './helpers.js';
+import { groupOf, hasReplicaOn, nodesOf, rebuildsOf } from '../../../src/shardctrl/index.ts';
+import { errorOf, put, SimCluster } from '../../support/sim-cluster.ts';
+import { verify } from '../verify/verify-helpers.ts';
+import { causesOf, mapOf, replicaIdOf } from './helpers.ts';
 
 const LARGE = 'v'.repeat(10_000);
 

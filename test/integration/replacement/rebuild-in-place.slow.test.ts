@@ -1,11 +1,11 @@
 /** Corrupt and diverged replicas are rebuilt on their own node. */
 import { describe, expect, it } from 'vitest';
-import { recordKey } from '../../../src/kv/storage/store/format/key-layout.js';
-import { ReplicaCorruptError, UnsupportedFormatError } from '../../../src/raft/index.js';
-import { rebuildsOf } from '../../../src/shardctrl/index.js';
-import type { SimCluster } from '../../support/sim-cluster.js';
-import { followerOf, keyOf, populatedCluster, tamper, verify } from '../verify/verify-helpers.js';
-import { causesOf, expectRestored, mapOf, replicaIdOf } from './helpers.js';
+import { recordKey } from '../../../src/kv/storage/store/format/key-layout.ts';
+import { ReplicaCorruptError, UnsupportedFormatError } from '../../../src/raft/index.ts';
+import { rebuildsOf } from '../../../src/shardctrl/index.ts';
+import type { SimCluster } from '../../support/sim-cluster.ts';
+import { followerOf, keyOf, populatedCluster, tamper, verify } from '../verify/verify-helpers.ts';
+import { causesOf, expectRestored, mapOf, replicaIdOf } from './helpers.ts';
 
 const corrupt = (cluster: SimCluster, node: string, group: number): void =>
   cluster.replica(node, group).reportReadError(new ReplicaCorruptError('bad checksum'));

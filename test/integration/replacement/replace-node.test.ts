@@ -1,9 +1,9 @@
 /** A node that has lost its disk returns under its id. */
 import { describe, expect, it } from 'vitest';
-import { draftReshard, hasAnyReplica, incarnationOf, isReplacing } from '../../../src/shardctrl/index.js';
-import { errorOf, get, type SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { populatedCluster } from '../verify/verify-helpers.js';
-import { causesOf, expectRestored, mapOf, replicaIdOf } from './helpers.js';
+import { draftReshard, hasAnyReplica, incarnationOf, isReplacing } from '../../../src/shardctrl/index.ts';
+import { errorOf, get, type SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { populatedCluster } from '../verify/verify-helpers.ts';
+import { causesOf, expectRestored, mapOf, replicaIdOf } from './helpers.ts';
 
 const replace = (cluster: SimCluster, id: string, at = 'n1') =>
   cluster.settle(cluster.node(at).admin.replaceNode({ id }, 8_000));

@@ -1,8 +1,8 @@
 /** Followers learn of commits with the next message, or at once if something waits for them. */
 import { expect, it } from 'vitest';
-import { decodeMessages, MessageType } from '../../../src/raft/index.js';
-import { LeaseCluster } from '../lease/lease-cluster.js';
-import { ownerOf, TestWatch } from '../watch/test-watch.js';
+import { decodeMessages, MessageType } from '../../../src/raft/index.ts';
+import { LeaseCluster } from '../lease/lease-cluster.ts';
+import { ownerOf, TestWatch } from '../watch/test-watch.ts';
 
 const ROUNDS = 20;
 

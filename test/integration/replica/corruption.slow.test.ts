@@ -1,6 +1,6 @@
 /** A replica with unreadable state stops, and its requests fail over to healthy replicas. */
 import { describe, expect, it } from 'vitest';
-import { SimCluster } from '../../support/sim-cluster.js';
+import { SimCluster } from '../../support/sim-cluster.ts';
 
 const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);
 const RECORD_TABLE = 0x10;

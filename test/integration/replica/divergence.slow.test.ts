@@ -3,8 +3,8 @@
  * between, and must neither lose them nor serve as if nothing had happened.
  */
 import { describe, expect, it } from 'vitest';
-import { scraperOf } from '../../support/scrape.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { scraperOf } from '../../support/scrape.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const SHARD = 1;
 

@@ -1,9 +1,9 @@
 /** The leadership of a shard whose snapshot would take minutes, while one of its followers is behind. */
 import { afterEach, expect, it, vi } from 'vitest';
-import { NodeHealth } from '../../../src/kv/cluster/peers/node-health.js';
-import type { Problem } from '../../../src/kv/cluster/peers/node-liveness.js';
-import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import { SimCluster } from '../../support/sim-cluster.js';
+import { NodeHealth } from '../../../src/kv/cluster/peers/node-health.ts';
+import type { Problem } from '../../../src/kv/cluster/peers/node-liveness.ts';
+import { KvStateMachine } from '../../../src/kv/storage/store/index.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
 
 afterEach(() => vi.restoreAllMocks());
 

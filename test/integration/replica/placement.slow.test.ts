@@ -1,6 +1,6 @@
 /** Replicas follow the shard map in a simulated cluster. */
 import { describe, expect, it } from 'vitest';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 describe('a retired shard', () => {
   it('is removed from every node, including a paused one, and is never recreated', async () => {

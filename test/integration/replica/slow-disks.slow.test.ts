@@ -1,8 +1,8 @@
 /** All disks take longer to sync than an election or attempt timeout, as on overloaded shared storage. */
 import { describe, expect, it } from 'vitest';
-import { index } from '../../../src/raft/index.js';
-import { SlotState } from '../../../src/shardctrl/index.js';
-import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { index } from '../../../src/raft/index.ts';
+import { SlotState } from '../../../src/shardctrl/index.ts';
+import { put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 function slowDown(cluster: SimCluster, syncMs: number): void {
   for (const { log } of cluster.machines.values()) log!.setSyncLatency(syncMs, syncMs);

@@ -1,10 +1,10 @@
 /** A planned shutdown leaves no write with an unknown outcome. */
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.js';
-import { LOCKED } from '../../../src/kv/storage/store/index.js';
-import { mapOf } from '../../support/membership.js';
-import { put, SimCluster } from '../../support/sim-cluster.js';
-import { expectNoLeftovers, keyOn, readAll, run, send, transfer, useSoloCommits } from '../txn/helpers.js';
+import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.ts';
+import { LOCKED } from '../../../src/kv/storage/store/index.ts';
+import { mapOf } from '../../support/membership.ts';
+import { put, SimCluster } from '../../support/sim-cluster.ts';
+import { expectNoLeftovers, keyOn, readAll, run, send, transfer, useSoloCommits } from '../txn/helpers.ts';
 
 it('does not return a leadership to a node that has announced its stop', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });

@@ -1,10 +1,10 @@
 /** Which clusters a restored cluster counts as its ancestors. */
 import { expect, it, vi } from 'vitest';
-import { isOfAncestor } from '../../../src/kv/tools/backup/ancestry.js';
-import type { Restorable } from '../../../src/kv/tools/backup/archive/backup-reader.js';
-import { keyRecords } from '../../kv/tools/backup/sample-backup.js';
-import { backupOf, Destination, INTERRUPTED } from '../../sim/restore/destination.js';
-import { collectBackup } from '../../support/collect-backup.js';
+import { isOfAncestor } from '../../../src/kv/tools/backup/ancestry.ts';
+import type { Restorable } from '../../../src/kv/tools/backup/archive/backup-reader.ts';
+import { keyRecords } from '../../kv/tools/backup/sample-backup.ts';
+import { backupOf, Destination, INTERRUPTED } from '../../sim/restore/destination.ts';
+import { collectBackup } from '../../support/collect-backup.ts';
 
 const [restored, sibling] = [await backupOf(keyRecords(100)), await backupOf([])];
 

@@ -1,12 +1,12 @@
 /** Compares a backup with a live simulated cluster, and undoes the differences. */
 import { expect, it, vi } from 'vitest';
-import { newLeaseId } from '../../../src/kv/api/data/leases.js';
-import { membersKey } from '../../../src/kv/api/format/lease-codec.js';
-import type { PageRecord } from '../../../src/kv/api/format/page-codec.js';
-import { QuorateError } from '../../../src/kv/client/index.js';
-import type { PrefixOptions } from '../../../src/kv/tools/backup/restore-prefix.js';
-import { keyRecord, keyRecords } from '../../kv/tools/backup/sample-backup.js';
-import { backupOf, Destination, INTERRUPTED } from '../../sim/restore/destination.js';
+import { newLeaseId } from '../../../src/kv/api/data/leases.ts';
+import { membersKey } from '../../../src/kv/api/format/lease-codec.ts';
+import type { PageRecord } from '../../../src/kv/api/format/page-codec.ts';
+import { QuorateError } from '../../../src/kv/client/index.ts';
+import type { PrefixOptions } from '../../../src/kv/tools/backup/restore-prefix.ts';
+import { keyRecord, keyRecords } from '../../kv/tools/backup/sample-backup.ts';
+import { backupOf, Destination, INTERRUPTED } from '../../sim/restore/destination.ts';
 
 const SLOW = { tags: 'slow' };
 const SAMPLE = { contentType: 'text/x-sample' };

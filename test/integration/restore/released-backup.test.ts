@@ -2,12 +2,12 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { BackupReader } from '../../../src/kv/tools/backup/archive/backup-reader.js';
-import { MemoryTarget } from '../../kv/tools/backup/memory-target.js';
-import { Destination } from '../../sim/restore/destination.js';
-import { SimScheduler } from '../../support/clock.js';
-import { serveRequest } from '../../support/sim-api.js';
-import { get } from '../../support/sim-cluster.js';
+import { BackupReader } from '../../../src/kv/tools/backup/archive/backup-reader.ts';
+import { MemoryTarget } from '../../kv/tools/backup/memory-target.ts';
+import { Destination } from '../../sim/restore/destination.ts';
+import { SimScheduler } from '../../support/clock.ts';
+import { serveRequest } from '../../support/sim-api.ts';
+import { get } from '../../support/sim-cluster.ts';
 
 const FIXTURES = join(import.meta.dirname, '../../fixtures/backup-0.2.0');
 const YEAR_MS = 365 * 86_400_000;

@@ -1,16 +1,16 @@
 /** Restores into a simulated cluster, through the client and the admin routes. */
 import { describe, expect, it, vi } from 'vitest';
-import { joinRecords } from '../../../src/kv/api/format/backup-page.js';
-import { encodeIdempotency, idempotencyId } from '../../../src/kv/api/format/idempotency-codec.js';
-import { encodePageRecord, PageKind } from '../../../src/kv/api/format/page-codec.js';
-import type { KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import { restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.js';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { keyRecord, keyRecords } from '../../kv/tools/backup/sample-backup.js';
-import { backupOf, Destination, INTERRUPTED } from '../../sim/restore/destination.js';
-import { collectBackup } from '../../support/collect-backup.js';
-import { get, put, type SimCluster } from '../../support/sim-cluster.js';
-import { call, rejection, TestWatch } from '../watch/test-watch.js';
+import { joinRecords } from '../../../src/kv/api/format/backup-page.ts';
+import { encodeIdempotency, idempotencyId } from '../../../src/kv/api/format/idempotency-codec.ts';
+import { encodePageRecord, PageKind } from '../../../src/kv/api/format/page-codec.ts';
+import type { KvStateMachine } from '../../../src/kv/storage/store/index.ts';
+import { restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.ts';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
+import { keyRecord, keyRecords } from '../../kv/tools/backup/sample-backup.ts';
+import { backupOf, Destination, INTERRUPTED } from '../../sim/restore/destination.ts';
+import { collectBackup } from '../../support/collect-backup.ts';
+import { get, put, type SimCluster } from '../../support/sim-cluster.ts';
+import { call, rejection, TestWatch } from '../watch/test-watch.ts';
 
 const KEYS = 100;
 const backup = await backupOf(keyRecords(KEYS));

@@ -1,12 +1,12 @@
 /** The cluster's settings on their way through a backup into another cluster. */
 import { expect, it, vi } from 'vitest';
-import { QuorateError } from '../../../src/kv/client/errors.js';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { applySettings, planSettings, readSettings } from '../../../src/kv/tools/backup/cluster-settings.js';
-import { restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.js';
-import type { ClusterSettings } from '../../../src/shardctrl/index.js';
-import { Destination } from '../../sim/restore/destination.js';
-import { setUp } from '../backup/follow-helpers.js';
+import { QuorateError } from '../../../src/kv/client/errors.ts';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import { applySettings, planSettings, readSettings } from '../../../src/kv/tools/backup/cluster-settings.ts';
+import { restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.ts';
+import type { ClusterSettings } from '../../../src/shardctrl/index.ts';
+import { Destination } from '../../sim/restore/destination.ts';
+import { setUp } from '../backup/follow-helpers.ts';
 
 /** A new setting does not compile until it has a value here, and then fails the first test unless backups carry it. */
 const CHOSEN: Required<ClusterSettings> = {

@@ -1,14 +1,14 @@
 /** What a restore does with roles and tokens, and with records that bypass the command's checks. */
 import { beforeAll, describe, expect, it } from 'vitest';
-import { joinRecords } from '../../../src/kv/api/format/backup-page.js';
-import type { AccessSnapshot } from '../../../src/kv/api/index.js';
-import { MAX_DURATION_MS } from '../../../src/kv/api/limits/cluster-limits.js';
-import { IDEMPOTENCY_TTL_MS } from '../../../src/kv/storage/store/index.js';
-import { restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.js';
-import { FORGED_RECORDS } from '../../kv/tools/backup/forged-records.js';
-import { idempotencyRecord, keyRecord, keyRecords } from '../../kv/tools/backup/sample-backup.js';
-import { backupOf, Destination, INTERRUPTED } from '../../sim/restore/destination.js';
-import { get } from '../../support/sim-cluster.js';
+import { joinRecords } from '../../../src/kv/api/format/backup-page.ts';
+import type { AccessSnapshot } from '../../../src/kv/api/index.ts';
+import { MAX_DURATION_MS } from '../../../src/kv/api/limits/cluster-limits.ts';
+import { IDEMPOTENCY_TTL_MS } from '../../../src/kv/storage/store/index.ts';
+import { restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.ts';
+import { FORGED_RECORDS } from '../../kv/tools/backup/forged-records.ts';
+import { idempotencyRecord, keyRecord, keyRecords } from '../../kv/tools/backup/sample-backup.ts';
+import { backupOf, Destination, INTERRUPTED } from '../../sim/restore/destination.ts';
+import { get } from '../../support/sim-cluster.ts';
 
 const role = (name: string, prefix: string) => ({ name, grants: [{ prefix, access: 'read' as const }] });
 const token = (digit: string, roles: string[], expiresMs: number | null = null) => ({

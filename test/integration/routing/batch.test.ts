@@ -1,16 +1,16 @@
 /** Batches, increments, touches and prefix deletes on a simulated cluster. */
 
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import type { BatchOp, OpResult } from '../../../src/kv/api/index.js';
-import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
-import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
-import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import { AppliedState } from '../../../src/raft/runtime/apply/applied-state.js';
-import { decodeMessages } from '../../../src/raft/transport/index.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { hasEntries } from '../../support/transport/raft-frames.js';
-import { requestedMethod } from '../../support/transport/rpc-frames.js';
-import { batch, call, followerOf, moveKey } from './http-calls.js';
+import type { BatchOp, OpResult } from '../../../src/kv/api/index.ts';
+import { Rpc } from '../../../src/kv/cluster/rpc/rpc.ts';
+import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { KvStateMachine } from '../../../src/kv/storage/store/index.ts';
+import { AppliedState } from '../../../src/raft/runtime/apply/applied-state.ts';
+import { decodeMessages } from '../../../src/raft/transport/index.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { hasEntries } from '../../support/transport/raft-frames.ts';
+import { requestedMethod } from '../../support/transport/rpc-frames.ts';
+import { batch, call, followerOf, moveKey } from './http-calls.ts';
 
 const MIB = 1_048_576;
 const KEY_METHODS: readonly number[] = [Method.Write, Method.Get, Method.WriteBundle, Method.GetBundle];

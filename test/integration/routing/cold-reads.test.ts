@@ -1,11 +1,11 @@
 /** Requests whose rows are not in memory, on a simulated cluster with slow disks and no cache. */
 import { afterEach, expect, it, vi } from 'vitest';
-import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
-import { ReplicaCorruptError } from '../../../src/raft/index.js';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { SimEngine } from '../../support/engine/sim-engine-handle.js';
-import { get, SimCluster, slowDown } from '../../support/sim-cluster.js';
-import { batch, call, followerOf, moveKey } from './http-calls.js';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.ts';
+import { ReplicaCorruptError } from '../../../src/raft/index.ts';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
+import { SimEngine } from '../../support/engine/sim-engine-handle.ts';
+import { get, SimCluster, slowDown } from '../../support/sim-cluster.ts';
+import { batch, call, followerOf, moveKey } from './http-calls.ts';
 
 const KEYS = ['a', 'b', 'c', 'd'];
 

@@ -1,13 +1,13 @@
 /** Counts the work that requests cause, which unlike their speed does not depend on the machine. */
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import type { BatchOp } from '../../../src/kv/api/index.js';
-import { Table } from '../../../src/kv/storage/store/format/key-layout.js';
-import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import { SimEngine } from '../../support/engine/sim-engine-handle.js';
-import { put, SimCluster } from '../../support/sim-cluster.js';
-import { reshard } from '../scenarios/helpers.js';
-import { keysOf, list } from '../snapshot/helpers.js';
-import { batch } from './http-calls.js';
+import type { BatchOp } from '../../../src/kv/api/index.ts';
+import { Table } from '../../../src/kv/storage/store/format/key-layout.ts';
+import { KvStateMachine } from '../../../src/kv/storage/store/index.ts';
+import { SimEngine } from '../../support/engine/sim-engine-handle.ts';
+import { put, SimCluster } from '../../support/sim-cluster.ts';
+import { reshard } from '../scenarios/helpers.ts';
+import { keysOf, list } from '../snapshot/helpers.ts';
+import { batch } from './http-calls.ts';
 
 const numbered = (prefix: string, count: number): string[] =>
   Array.from({ length: count }, (_, i) => `${prefix}${String(i).padStart(4, '0')}`);

@@ -3,19 +3,19 @@
  * until it has a row in `WRITES`.
  */
 import { beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
-import { OP_METHODS } from '../../../src/kv/api/data/op-traits.js';
-import type { ClientWrite, Op } from '../../../src/kv/api/index.js';
-import { VALUE_BYTES_DEFAULT } from '../../../src/kv/api/limits/cluster-limits.js';
-import type { TransactScope } from '../../../src/kv/client/index.js';
-import { WRITES as DEFINITIONS } from '../../../src/kv/storage/store/commands/apply-write.js';
-import { serveRequest } from '../../support/sim-api.js';
-import { ROOT_TOKEN } from '../../support/sim-auth.js';
-import type { SimCluster } from '../../support/sim-cluster.js';
-import { gateAtTestLevel } from '../../support/test-level.js';
-import { secureCluster } from '../auth/secure-cluster.js';
-import { TappedClient } from '../client/tapped-client.js';
-import { expectNoLeftovers, keyOn, useSoloCommits } from '../txn/helpers.js';
-import { TestWatch } from '../watch/test-watch.js';
+import { OP_METHODS } from '../../../src/kv/api/data/op-traits.ts';
+import type { ClientWrite, Op } from '../../../src/kv/api/index.ts';
+import { VALUE_BYTES_DEFAULT } from '../../../src/kv/api/limits/cluster-limits.ts';
+import type { TransactScope } from '../../../src/kv/client/index.ts';
+import { WRITES as DEFINITIONS } from '../../../src/kv/storage/store/commands/apply-write.ts';
+import { serveRequest } from '../../support/sim-api.ts';
+import { ROOT_TOKEN } from '../../support/sim-auth.ts';
+import type { SimCluster } from '../../support/sim-cluster.ts';
+import { gateAtTestLevel } from '../../support/test-level.ts';
+import { secureCluster } from '../auth/secure-cluster.ts';
+import { TappedClient } from '../client/tapped-client.ts';
+import { expectNoLeftovers, keyOn, useSoloCommits } from '../txn/helpers.ts';
+import { TestWatch } from '../watch/test-watch.ts';
 
 /** An append writes two keys, and has the same checks in test/integration/txn/logs.test.ts. */
 type Kind = Exclude<ClientWrite['kind'], 'append'>;

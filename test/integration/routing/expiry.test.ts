@@ -1,9 +1,9 @@
 /** `ttl=keep`, `ttl=none`, `expires_at` and the TTL that an increment returns, over HTTP. */
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { Op, OpResult } from '../../../src/kv/api/index.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { keyOn } from '../txn/helpers.js';
-import { batch, call } from './http-calls.js';
+import type { Op, OpResult } from '../../../src/kv/api/index.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { keyOn } from '../txn/helpers.ts';
+import { batch, call } from './http-calls.ts';
 
 const YEAR_MS = 365 * 86_400_000;
 const ONCE = { 'Idempotency-Key': 'once' };

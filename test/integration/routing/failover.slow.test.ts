@@ -1,6 +1,6 @@
 /** How soon a shard serves again after its leader dies, and what it serves without a quorum. */
 import { expect, it } from 'vitest';
-import { errorOf, get, put, SimCluster } from '../../support/sim-cluster.js';
+import { errorOf, get, put, SimCluster } from '../../support/sim-cluster.ts';
 
 const NODES = ['n1', 'n2', 'n3'];
 

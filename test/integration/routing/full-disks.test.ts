@@ -1,9 +1,9 @@
 /** Requests to shards whose disks are full or nearly full. */
 import { expect, it, vi } from 'vitest';
-import type { KvRequest } from '../../../src/kv/node/index.js';
-import { ShardPortAdapter } from '../../../src/kv/reshard/migration/shard-port-adapter.js';
-import { ShardUnavailable } from '../../../src/shardctrl/index.js';
-import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import type { KvRequest } from '../../../src/kv/node/index.ts';
+import { ShardPortAdapter } from '../../../src/kv/reshard/migration/shard-port-adapter.ts';
+import { ShardUnavailable } from '../../../src/shardctrl/index.ts';
+import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 const remove = (key: string): KvRequest => ({
   kind: 'delete',

@@ -4,10 +4,10 @@
  */
 
 import { beforeEach, describe, expect, it } from 'vitest';
-import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
-import { IDEMPOTENCY_TTL_MS } from '../../../src/kv/storage/store/index.js';
-import { errorOf, put, SimCluster } from '../../support/sim-cluster.js';
-import { keyIn } from '../migration/isolated-move.js';
+import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { IDEMPOTENCY_TTL_MS } from '../../../src/kv/storage/store/index.ts';
+import { errorOf, put, SimCluster } from '../../support/sim-cluster.ts';
+import { keyIn } from '../migration/isolated-move.ts';
 
 const PAUSE_MS = IDEMPOTENCY_TTL_MS + 60_000;
 

@@ -1,8 +1,8 @@
 /** Calls the data routes of a simulated node. */
-import type { BatchOp, OpResult } from '../../../src/kv/api/index.js';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { handleApi } from '../../support/http-exchange.js';
-import { type SimCluster, unwrap } from '../../support/sim-cluster.js';
+import type { BatchOp, OpResult } from '../../../src/kv/api/index.ts';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
+import { handleApi } from '../../support/http-exchange.ts';
+import { type SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 /** @param line the method and target, such as `GET /v1/kv/a` */
 export async function call(cluster: SimCluster, id: string, line: string, body: string | object = '', headers = {}) {

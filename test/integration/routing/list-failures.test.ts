@@ -1,8 +1,8 @@
 /** Lists on replicas that fail. */
 import { describe, expect, it, vi } from 'vitest';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { put } from '../../support/sim-cluster.js';
-import { SimCluster } from '../scenarios/helpers.js';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
+import { put } from '../../support/sim-cluster.ts';
+import { SimCluster } from '../scenarios/helpers.ts';
 
 function listAll(cluster: SimCluster, id: string, isCancelled = () => false, atomic = true) {
   const range = { kind: 'list', start: Buffer.alloc(0), end: null, limit: 10, keysOnly: true, atomic } as const;

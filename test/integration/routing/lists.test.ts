@@ -1,9 +1,9 @@
 /** Lists across the shards of a simulated cluster. */
 import { describe, expect, it, vi } from 'vitest';
-import type { ListOutcome, ListRangeRequest } from '../../../src/kv/node/index.js';
-import { KvStateMachine, type ListPage } from '../../../src/kv/storage/store/index.js';
-import { listRequest, put, SimCluster, slowDown, unwrap } from '../../support/sim-cluster.js';
-import { dropMessages } from '../../support/transport/raft-frames.js';
+import type { ListOutcome, ListRangeRequest } from '../../../src/kv/node/index.ts';
+import { KvStateMachine, type ListPage } from '../../../src/kv/storage/store/index.ts';
+import { listRequest, put, SimCluster, slowDown, unwrap } from '../../support/sim-cluster.ts';
+import { dropMessages } from '../../support/transport/raft-frames.ts';
 
 const MIB = 1024 * 1024;
 const PAGE_BYTES = 4 * MIB;

@@ -1,9 +1,9 @@
 /** A cluster in which one shard can lose its majority, with a key on that shard and two on a healthy one. */
 import { expect } from 'vitest';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { SimRedis } from '../../support/sim-redis.js';
-import { sleep } from '../snapshot/helpers.js';
-import { keyOn } from '../txn/helpers.js';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { SimRedis } from '../../support/sim-redis.ts';
+import { sleep } from '../snapshot/helpers.ts';
+import { keyOn } from '../txn/helpers.ts';
 
 export const PROMPT_MS = 150;
 export const LOST = 1;

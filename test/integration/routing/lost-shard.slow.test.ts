@@ -1,14 +1,14 @@
 /** One of six shards has no majority: its requests fail at once, and the other shards are served as usual. */
 import { describe, expect, it } from 'vitest';
-import { leaseKey } from '../../../src/kv/api/format/lease-codec.js';
-import { scraperOf } from '../../support/scrape.js';
-import { errorOf, get, put, SimCluster } from '../../support/sim-cluster.js';
-import { dropMessages } from '../../support/transport/raft-frames.js';
-import { error, times } from '../redis/helpers.js';
-import { sleep } from '../snapshot/helpers.js';
-import { afterFirst, readAll, send, transfer } from '../txn/helpers.js';
-import { batch, call } from './http-calls.js';
-import { LOST, PROMPT_MS, start } from './lost-shard-scene.js';
+import { leaseKey } from '../../../src/kv/api/format/lease-codec.ts';
+import { scraperOf } from '../../support/scrape.ts';
+import { errorOf, get, put, SimCluster } from '../../support/sim-cluster.ts';
+import { dropMessages } from '../../support/transport/raft-frames.ts';
+import { error, times } from '../redis/helpers.ts';
+import { sleep } from '../snapshot/helpers.ts';
+import { afterFirst, readAll, send, transfer } from '../txn/helpers.ts';
+import { batch, call } from './http-calls.ts';
+import { LOST, PROMPT_MS, start } from './lost-shard-scene.ts';
 
 const TRY_AGAIN = error(/^TRYAGAIN/);
 

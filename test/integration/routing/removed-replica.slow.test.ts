@@ -4,14 +4,14 @@
  */
 import assert from 'node:assert/strict';
 import { expect, it, vi } from 'vitest';
-import { LOCK_WAIT_MS, LockQueue } from '../../../src/kv/cluster/executor/lock-queue.js';
-import { lockKey } from '../../../src/kv/storage/store/index.js';
-import { replicaCounts } from '../../../src/shardctrl/planner/placement.js';
-import { mapOf } from '../../support/membership.js';
-import { serveRequest } from '../../support/sim-api.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { latenciesDuring } from '../../support/sim-latencies.js';
-import { TestWatch } from '../watch/test-watch.js';
+import { LOCK_WAIT_MS, LockQueue } from '../../../src/kv/cluster/executor/lock-queue.ts';
+import { lockKey } from '../../../src/kv/storage/store/index.ts';
+import { replicaCounts } from '../../../src/shardctrl/planner/placement.ts';
+import { mapOf } from '../../support/membership.ts';
+import { serveRequest } from '../../support/sim-api.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { latenciesDuring } from '../../support/sim-latencies.ts';
+import { TestWatch } from '../watch/test-watch.ts';
 
 const TIMEOUT_MS = 5_000;
 const KEYS = ['a', 'b', 'c', 'd'];

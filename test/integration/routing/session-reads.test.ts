@@ -1,11 +1,11 @@
 /** Session reads on a simulated cluster. With two shards, the keys `b` and `c` start on s1, and `a` on s2. */
 
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { parseSessionToken, SessionVector } from '../../../src/kv/api/data/session-token.js';
-import { Replica } from '../../../src/raft/runtime/replica.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { dropMessages, hasEntries } from '../../support/transport/raft-frames.js';
-import { call, followerOf, moveKey } from './http-calls.js';
+import { parseSessionToken, SessionVector } from '../../../src/kv/api/data/session-token.ts';
+import { Replica } from '../../../src/raft/runtime/replica.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { dropMessages, hasEntries } from '../../support/transport/raft-frames.ts';
+import { call, followerOf, moveKey } from './http-calls.ts';
 
 const inSession = (token: string) => ({ 'X-Quorate-Session': token });
 const vectorOf = (token: string): SessionVector => new SessionVector().merge(parseSessionToken(token)!.vector);

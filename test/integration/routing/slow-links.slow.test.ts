@@ -1,8 +1,8 @@
 /** On a saturated link, Raft messages, heartbeats and small replies take priority. */
 import { expect, it } from 'vitest';
-import type { KvOutcome } from '../../../src/kv/node/index.js';
-import { get, put, SimCluster } from '../../support/sim-cluster.js';
-import { slowLink } from '../../support/transport/slow-link.js';
+import type { KvOutcome } from '../../../src/kv/node/index.ts';
+import { get, put, SimCluster } from '../../support/sim-cluster.ts';
+import { slowLink } from '../../support/transport/slow-link.ts';
 
 const VALUE_BYTES = 1_000_000;
 
@@ -69,7 +69,7 @@ it('serves a 1 MB read every 2.5 s over a 0.5 MB/s link', async () => {
   for (let i = 0; i < 16; i++) {
     const fromMs = cluster.scheduler.nowMs;
     const read = cluster.send(entryNode, get('k'), { timeoutMs: 10_000 });
-    read.then(() => took.push(Math.round(cluster.scheduler.nowMs - fromMs)));
+    void read.then(() => took.push(Math.round(cluster.scheduler.nowMs - fromMs)));
     reads.push(read);
     await cluster.scheduler.runFor(2_500);
   }
@@ -94,7 +94,7 @@ it('transfers leadership to an up-to-date member on shutdown', async () => {
   for (let i = 0; i < 8; i++) await cluster.put(transferee, `k${i}`, 'x'.repeat(500_000));
   let done = false;
   const transferred = cluster.node(leader).transferLeaderships();
-  transferred.then(() => {
+  void transferred.then(() => {
     done = true;
   });
   const fromMs = cluster.scheduler.nowMs;

@@ -1,6 +1,6 @@
 /** A leader stops responding without closing its connections. */
 import { beforeEach, describe, expect, it } from 'vitest';
-import { put, SimCluster } from '../../support/sim-cluster.js';
+import { put, SimCluster } from '../../support/sim-cluster.ts';
 
 const range = { kind: 'list', start: Buffer.alloc(0), end: null, limit: 10, keysOnly: false } as const;
 const list = { ...range, consistency: 'linearizable', maxStalenessMs: null } as const;

@@ -3,11 +3,11 @@
  * per-client order, and that the history is linearizable.
  */
 
-import { appendModel } from '../../../src/kv/chaos/checker/append-model.js';
-import { HistoryRecorder } from '../../../src/kv/chaos/checker/history.js';
-import { checkLinearizable } from '../../../src/kv/chaos/checker/linearizability.js';
-import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
-import { clientOf, type SimCluster } from './helpers.js';
+import { appendModel } from '../../../src/kv/chaos/checker/append-model.ts';
+import { HistoryRecorder } from '../../../src/kv/chaos/checker/history.ts';
+import { checkLinearizable } from '../../../src/kv/chaos/checker/linearizability.ts';
+import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../../src/kv/client/index.ts';
+import { clientOf, type SimCluster } from './helpers.ts';
 
 interface Client {
   readonly name: string;

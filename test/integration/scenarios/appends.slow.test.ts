@@ -1,7 +1,7 @@
 /** Tests concurrent appends during reshards, restarts and network faults. */
 import { describe, expect, it } from 'vitest';
-import { networkFaults } from '../../sim/faults/catalog.js';
-import { Appenders } from './appenders.js';
+import { networkFaults } from '../../sim/faults/catalog.ts';
+import { Appenders } from './appenders.ts';
 import {
   expectBalancedShards,
   keysNamed,
@@ -13,7 +13,7 @@ import {
   startReshard,
   waitForPlan,
   wrongKeys,
-} from './helpers.js';
+} from './helpers.ts';
 
 const LISTS = keysNamed('list-', 8);
 const KEYS = keysNamed('key-', 100);

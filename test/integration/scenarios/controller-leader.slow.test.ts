@@ -1,6 +1,6 @@
 /** Tests controller failover at every step of a plan. */
 import { describe, expect, it } from 'vitest';
-import { containsSlot, SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
+import { containsSlot, SlotState, slotOfKey } from '../../../src/shardctrl/index.ts';
 import {
   allMaps,
   keysNamed,
@@ -11,7 +11,7 @@ import {
   startMove,
   waitForPlan,
   wrongKeys,
-} from './helpers.js';
+} from './helpers.ts';
 
 const KEYS = keysNamed('key-', 100);
 const SLOTS = '0-499';

@@ -1,10 +1,10 @@
 /** Helpers for scenario tests on the simulated cluster: clients, reshards and shard map assertions. */
 import { expect } from 'vitest';
-import { QuorateClient } from '../../../src/kv/client/index.js';
-import { type PlanState, type ShardMap, SLOT_COUNT, slotOfKey } from '../../../src/shardctrl/index.js';
-import { get, put, type SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { QuorateClient } from '../../../src/kv/client/index.ts';
+import { type PlanState, type ShardMap, SLOT_COUNT, slotOfKey } from '../../../src/shardctrl/index.ts';
+import { get, put, type SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
-export { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+export { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 export const keysNamed = (prefix: string, count: number): string[] =>
   Array.from({ length: count }, (_, i) => `${prefix}${i}`);

@@ -10,7 +10,7 @@ import {
   startReshard,
   waitForPlan,
   wrongKeys,
-} from './helpers.js';
+} from './helpers.ts';
 
 const KEYS = keysNamed('key-', 100);
 

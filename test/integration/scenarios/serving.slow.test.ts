@@ -1,8 +1,8 @@
 /** Tests client requests during shard outages and migrations. */
 import { describe, expect, it } from 'vitest';
-import { ERRORS } from '../../../src/kv/api/errors.js';
-import type { KvOutcome } from '../../../src/kv/node/index.js';
-import { formatSlots, type ShardMap, slotOfKey } from '../../../src/shardctrl/index.js';
+import { ERRORS } from '../../../src/kv/api/errors.ts';
+import type { KvOutcome } from '../../../src/kv/node/index.ts';
+import { formatSlots, type ShardMap, slotOfKey } from '../../../src/shardctrl/index.ts';
 import {
   clientOf,
   get,
@@ -18,7 +18,7 @@ import {
   unwrap,
   waitForPlan,
   wrongKeys,
-} from './helpers.js';
+} from './helpers.ts';
 
 const KEYS = keysNamed('key-', 60);
 const same = (key: string): string => key;

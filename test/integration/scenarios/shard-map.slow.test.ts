@@ -1,6 +1,6 @@
 /** Tests the shard map across reshards, moves and controller failures. */
 import { describe, expect, it } from 'vitest';
-import type { ShardMap } from '../../../src/shardctrl/index.js';
+import type { ShardMap } from '../../../src/shardctrl/index.ts';
 import {
   allMaps,
   errorOf,
@@ -15,7 +15,7 @@ import {
   startReshard,
   unwrap,
   waitForPlan,
-} from './helpers.js';
+} from './helpers.ts';
 
 /** Summarizes slot ownership changes across the maps. */
 function transferOf(maps: readonly ShardMap[]) {

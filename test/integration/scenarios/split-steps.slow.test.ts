@@ -1,7 +1,7 @@
 /** Interrupts a split at every step, by a crash, a partition or a cancellation, while a client writes. */
 import { describe, expect, it } from 'vitest';
-import { groupOf, isFormed, SLOT_COUNT, SlotState } from '../../../src/shardctrl/index.js';
-import { clientOf, keysNamed, mapOf, nodeIds, putAll, SimCluster, unwrap, waitForPlan, wrongKeys } from './helpers.js';
+import { groupOf, isFormed, SLOT_COUNT, SlotState } from '../../../src/shardctrl/index.ts';
+import { clientOf, keysNamed, mapOf, nodeIds, putAll, SimCluster, unwrap, waitForPlan, wrongKeys } from './helpers.ts';
 
 const KEYS = keysNamed('key-', 40);
 const [SOURCE, CHILD] = [1, 2];

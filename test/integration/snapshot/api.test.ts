@@ -1,9 +1,9 @@
 /** Reverse lists, counts and read-only transactions through the HTTP API and the client. */
 import { expect, it, vi } from 'vitest';
-import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import { put, SimCluster } from '../../support/sim-cluster.js';
-import { keyOn, readAll, run, transfer } from '../txn/helpers.js';
-import { keysOf, list, type Page } from './helpers.js';
+import { KvStateMachine } from '../../../src/kv/storage/store/index.ts';
+import { put, SimCluster } from '../../support/sim-cluster.ts';
+import { keyOn, readAll, run, transfer } from '../txn/helpers.ts';
+import { keysOf, list, type Page } from './helpers.ts';
 
 async function setUp(keys: readonly string[]) {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });

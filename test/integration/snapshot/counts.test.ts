@@ -1,15 +1,15 @@
 /** Counts in which the shards return numbers, with pages scaled down so that a few hundred keys fill several. */
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { Finisher } from '../../../src/kv/data/txn/finisher.js';
-import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { spyOn } from '../../sim/common/spy.js';
-import { SimEngine } from '../../support/engine/sim-engine-handle.js';
-import { put, SimCluster } from '../../support/sim-cluster.js';
-import { SimRedis } from '../../support/sim-redis.js';
-import { reshard } from '../scenarios/helpers.js';
-import { keyOn, run, startMove, transfer } from '../txn/helpers.js';
-import { beforeConfirm, keepRunning, list, sleep } from './helpers.js';
+import { Finisher } from '../../../src/kv/data/txn/finisher.ts';
+import { KvStateMachine } from '../../../src/kv/storage/store/index.ts';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
+import { spyOn } from '../../sim/common/spy.ts';
+import { SimEngine } from '../../support/engine/sim-engine-handle.ts';
+import { put, SimCluster } from '../../support/sim-cluster.ts';
+import { SimRedis } from '../../support/sim-redis.ts';
+import { reshard } from '../scenarios/helpers.ts';
+import { keyOn, run, startMove, transfer } from '../txn/helpers.ts';
+import { beforeConfirm, keepRunning, list, sleep } from './helpers.ts';
 
 const PREFIX = 'redis/0/';
 /** The first is counted from the slot totals, and the second by a scan. */

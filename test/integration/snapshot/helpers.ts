@@ -1,9 +1,9 @@
 /** Sends snapshot reads to a simulated cluster, and interrupts them between their steps. */
 import { onTestFinished } from 'vitest';
-import { SnapshotRead } from '../../../src/kv/data/snapshot-reads/snapshot-read.js';
-import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import { spyOn } from '../../sim/common/spy.js';
-import type { SimCluster } from '../../support/sim-cluster.js';
+import { SnapshotRead } from '../../../src/kv/data/snapshot-reads/snapshot-read.ts';
+import { KvStateMachine } from '../../../src/kv/storage/store/index.ts';
+import { spyOn } from '../../sim/common/spy.ts';
+import type { SimCluster } from '../../support/sim-cluster.ts';
 
 export interface Page {
   readonly status: number;

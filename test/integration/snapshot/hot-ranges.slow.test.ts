@@ -1,8 +1,8 @@
 /** Snapshot reads of keys that are written all the time. Neither readers nor writers may starve. */
 import { expect, it } from 'vitest';
-import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { keyOn, readAll, send, transfer } from '../txn/helpers.js';
-import { beforeConfirm, keepRunning, list, sleep } from './helpers.js';
+import { put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { keyOn, readAll, send, transfer } from '../txn/helpers.ts';
+import { beforeConfirm, keepRunning, list, sleep } from './helpers.ts';
 
 const times = <T>(length: number, make: (i: number) => T): T[] => Array.from({ length }, (_, i) => make(i));
 const sum = (items: readonly { value?: string | undefined }[]) =>

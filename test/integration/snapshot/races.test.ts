@@ -1,10 +1,10 @@
 /** Forces writes, locks, moves and expiry between the steps of a snapshot read. */
 import { describe, expect, it, vi } from 'vitest';
-import { Finisher } from '../../../src/kv/data/txn/finisher.js';
-import type { KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import { put, SimCluster } from '../../support/sim-cluster.js';
-import { keyOn, readAll, run, send, startMove, transfer } from '../txn/helpers.js';
-import { beforeConfirm, betweenShards, keysOf, list, reachEngines, request, sleep } from './helpers.js';
+import { Finisher } from '../../../src/kv/data/txn/finisher.ts';
+import type { KvStateMachine } from '../../../src/kv/storage/store/index.ts';
+import { put, SimCluster } from '../../support/sim-cluster.ts';
+import { keyOn, readAll, run, send, startMove, transfer } from '../txn/helpers.ts';
+import { beforeConfirm, betweenShards, keysOf, list, reachEngines, request, sleep } from './helpers.ts';
 
 /** Returns a cluster of two shards and a key of each, with `a` before `b`. */
 async function setUp() {

@@ -1,13 +1,13 @@
 /** Splits whose forks are slow or fail, and splits that exceed their pause limit. */
 import { afterEach, expect, it, vi } from 'vitest';
-import { isFormed, SlotState } from '../../../src/shardctrl/index.js';
-import { SimEngines } from '../../support/engine/sim-engine.js';
-import { put, type SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { dropMessages } from '../../support/transport/raft-frames.js';
-import { afterFirst, onApply } from '../txn/helpers.js';
-import { verify } from '../verify/verify-helpers.js';
-import { TestWatch } from '../watch/test-watch.js';
-import { delayCheckpoints, oneShard, stallSplit, startSplit } from './stalled-split.js';
+import { isFormed, SlotState } from '../../../src/shardctrl/index.ts';
+import { SimEngines } from '../../support/engine/sim-engine.ts';
+import { put, type SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { dropMessages } from '../../support/transport/raft-frames.ts';
+import { afterFirst, onApply } from '../txn/helpers.ts';
+import { verify } from '../verify/verify-helpers.ts';
+import { TestWatch } from '../watch/test-watch.ts';
+import { delayCheckpoints, oneShard, stallSplit, startSplit } from './stalled-split.ts';
 
 let cluster: SimCluster;
 afterEach(() => {

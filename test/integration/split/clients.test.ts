@@ -1,13 +1,13 @@
 /** Requests, sessions, transactions, watches and backups at each stage of a split. */
 import { afterEach, describe, expect, it } from 'vitest';
-import { collectBackup } from '../../support/collect-backup.js';
-import { put, type SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { dropMessages } from '../../support/transport/raft-frames.js';
-import { call, followerOf } from '../routing/http-calls.js';
-import { afterFirst, expectNoLeftovers, keyOn, onApply, run, send, transfer } from '../txn/helpers.js';
-import { populatedCluster, verify } from '../verify/verify-helpers.js';
-import { TestWatch } from '../watch/test-watch.js';
-import { oneShard, stallSplit, startSplit } from './stalled-split.js';
+import { collectBackup } from '../../support/collect-backup.ts';
+import { put, type SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { dropMessages } from '../../support/transport/raft-frames.ts';
+import { call, followerOf } from '../routing/http-calls.ts';
+import { afterFirst, expectNoLeftovers, keyOn, onApply, run, send, transfer } from '../txn/helpers.ts';
+import { populatedCluster, verify } from '../verify/verify-helpers.ts';
+import { TestWatch } from '../watch/test-watch.ts';
+import { oneShard, stallSplit, startSplit } from './stalled-split.ts';
 
 let cluster: SimCluster;
 afterEach(() => {

@@ -1,9 +1,9 @@
 /** Recovery from a lost majority at each stage of a split. */
 import { expect, it } from 'vitest';
-import { countSlots, isFormed, SLOT_COUNT } from '../../../src/shardctrl/index.js';
-import { type SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { ownerOf } from '../watch/test-watch.js';
-import { oneShard, stallSplit } from './stalled-split.js';
+import { countSlots, isFormed, SLOT_COUNT } from '../../../src/shardctrl/index.ts';
+import { type SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { ownerOf } from '../watch/test-watch.ts';
+import { oneShard, stallSplit } from './stalled-split.ts';
 
 const recover = (cluster: SimCluster, input: { lost: string[]; confirm?: string }) =>
   cluster.settle(cluster.node('n1').admin.recover(input, 30_000));

@@ -1,13 +1,13 @@
 /** Stops the split of a one-shard cluster at a chosen stage. The key `a` goes to s2, and `b` stays on s1. */
 import { onTestFinished, vi } from 'vitest';
-import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
-import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
-import { MigrationSource } from '../../../src/kv/reshard/migration/source.js';
-import { CONTROLLER_GROUP, SlotState } from '../../../src/shardctrl/index.js';
-import { SimEngines } from '../../support/engine/sim-engine.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { dropMessages } from '../../support/transport/raft-frames.js';
-import { afterFirst } from '../txn/helpers.js';
+import { Rpc } from '../../../src/kv/cluster/rpc/rpc.ts';
+import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { MigrationSource } from '../../../src/kv/reshard/migration/source.ts';
+import { CONTROLLER_GROUP, SlotState } from '../../../src/shardctrl/index.ts';
+import { SimEngines } from '../../support/engine/sim-engine.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { dropMessages } from '../../support/transport/raft-frames.ts';
+import { afterFirst } from '../txn/helpers.ts';
 
 /**
  * The new shard is in the map; its replicas are blank although the source is exporting; it has a leader and is

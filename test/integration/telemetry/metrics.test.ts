@@ -1,8 +1,8 @@
 /** The values of a node's metrics across failures and plans. */
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { scraperOf } from '../../support/scrape.js';
-import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { keyOn, run, transfer } from '../txn/helpers.js';
+import { scraperOf } from '../../support/scrape.ts';
+import { put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { keyOn, run, transfer } from '../txn/helpers.ts';
 
 /** Per record, with the content type `text/plain`. */
 const METADATA_BYTES = 40;

@@ -1,16 +1,16 @@
 /** The spans of requests and migrations on a simulated cluster, and the client's part in propagation. */
 import { context, trace } from '@opentelemetry/api';
-import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node';
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from '@opentelemetry/sdk-trace';
 import { expect, test } from 'vitest';
-import { createOtelTracer } from '../../../src/kv/telemetry/traces/otel-tracer.js';
-import { get, put, SimCluster } from '../../support/sim-cluster.js';
-import { traceApplication } from '../../support/traced-application.js';
-import { loseResponse, simulate } from '../client/tapped-client.js';
-import { keyOn, startMove } from '../txn/helpers.js';
+import { createOtelTracer } from '../../../src/kv/telemetry/traces/otel-tracer.ts';
+import { get, put, SimCluster } from '../../support/sim-cluster.ts';
+import { traceApplication } from '../../support/traced-application.ts';
+import { loseResponse, simulate } from '../client/tapped-client.ts';
+import { keyOn, startMove } from '../txn/helpers.ts';
 
 async function tracedCluster({ nodesTrace = true } = {}) {
   const exporter = new InMemorySpanExporter();
-  const tracer = createOtelTracer(new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }));
+  const tracer = createOtelTracer(new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] }));
   const cluster = new SimCluster({ nodes: 3, shards: 2 });
   for (const machine of cluster.machines.values()) {
     if (nodesTrace) machine.tracer = tracer;

@@ -1,9 +1,9 @@
 /** An import stores exactly the last value of each key, whatever happens to its requests. */
 import { expect, test } from 'vitest';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { BulkWriter } from '../../../src/kv/tools/import/bulk-writer.js';
-import { problem } from '../../kv/client/fake-cluster.js';
-import { loseResponse, simulate } from '../client/tapped-client.js';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import { BulkWriter } from '../../../src/kv/tools/import/bulk-writer.ts';
+import { problem } from '../../kv/client/fake-cluster.ts';
+import { loseResponse, simulate } from '../client/tapped-client.ts';
 
 type Pair = readonly [key: string, value: string];
 

@@ -1,14 +1,14 @@
 /** A log's positions, and fingerprints, across reshards, failovers, restores and a mirror's promotion. */
 import { expect, it } from 'vitest';
-import { entryKey } from '../../../src/kv/api/data/log-keys.js';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { promote } from '../../../src/kv/tools/mirror/destination.js';
-import { backupOf, Destination } from '../../sim/restore/destination.js';
-import { collectBackup } from '../../support/collect-backup.js';
-import { serveRequest } from '../../support/sim-api.js';
-import { setUp } from '../backup/follow-helpers.js';
-import { mapOf, ownerOf, reshard, type SimCluster } from '../scenarios/helpers.js';
-import { ALL, scenario } from './mirror-scene.js';
+import { entryKey } from '../../../src/kv/api/data/log-keys.ts';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import { promote } from '../../../src/kv/tools/mirror/destination.ts';
+import { backupOf, Destination } from '../../sim/restore/destination.ts';
+import { collectBackup } from '../../support/collect-backup.ts';
+import { serveRequest } from '../../support/sim-api.ts';
+import { setUp } from '../backup/follow-helpers.ts';
+import { mapOf, ownerOf, reshard, type SimCluster } from '../scenarios/helpers.ts';
+import { ALL, scenario } from './mirror-scene.ts';
 
 const LOGS = ['{a}', '{b}', '{c}', '{d}'];
 

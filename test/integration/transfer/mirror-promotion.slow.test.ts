@@ -1,11 +1,11 @@
 /** Promotions in the middle of a point that is too large for one transaction. */
 import { expect } from 'vitest';
-import { stagedKey } from '../../../src/kv/api/data/mirror-keys.js';
-import { listCheckpoints, statusOf } from '../../../src/kv/tools/mirror/checkpoint.js';
-import { promote } from '../../../src/kv/tools/mirror/destination.js';
-import { TappedClient } from '../client/tapped-client.js';
-import { keysNamed } from '../scenarios/helpers.js';
-import { ALL, contentsOf, putAll, type Scene, slowScenario } from './mirror-scene.js';
+import { stagedKey } from '../../../src/kv/api/data/mirror-keys.ts';
+import { listCheckpoints, statusOf } from '../../../src/kv/tools/mirror/checkpoint.ts';
+import { promote } from '../../../src/kv/tools/mirror/destination.ts';
+import { TappedClient } from '../client/tapped-client.ts';
+import { keysNamed } from '../scenarios/helpers.ts';
+import { ALL, contentsOf, putAll, type Scene, slowScenario } from './mirror-scene.ts';
 
 const KEYS = keysNamed('k', 6);
 /** Two of these fill a change set, so that the keys make three. */

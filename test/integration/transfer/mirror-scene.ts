@@ -1,10 +1,10 @@
 /** Two simulated clusters, and mirrors between them whose requests a test can intercept. */
 import { expect, it } from 'vitest';
-import { isMirrorKey } from '../../../src/kv/api/data/mirror-keys.js';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { Mirror, type MirrorOptions } from '../../../src/kv/tools/mirror/mirror.js';
-import { TappedClient } from '../client/tapped-client.js';
-import { SimCluster } from '../scenarios/helpers.js';
+import { isMirrorKey } from '../../../src/kv/api/data/mirror-keys.ts';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import { Mirror, type MirrorOptions } from '../../../src/kv/tools/mirror/mirror.ts';
+import { TappedClient } from '../client/tapped-client.ts';
+import { SimCluster } from '../scenarios/helpers.ts';
 
 export const ALL = Buffer.alloc(0);
 

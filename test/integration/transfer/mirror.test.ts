@@ -1,11 +1,11 @@
 /** The mirror between two simulated clusters. */
 import { expect } from 'vitest';
-import { checkpointKey } from '../../../src/kv/api/data/mirror-keys.js';
-import { reset } from '../../../src/kv/tools/mirror/checkpoint.js';
-import { promote } from '../../../src/kv/tools/mirror/destination.js';
-import { loseResponse } from '../client/tapped-client.js';
-import { keysNamed, unwrap } from '../scenarios/helpers.js';
-import { ALL, contentsOf, putAll, scenario, slowScenario } from './mirror-scene.js';
+import { checkpointKey } from '../../../src/kv/api/data/mirror-keys.ts';
+import { reset } from '../../../src/kv/tools/mirror/checkpoint.ts';
+import { promote } from '../../../src/kv/tools/mirror/destination.ts';
+import { loseResponse } from '../client/tapped-client.ts';
+import { keysNamed, unwrap } from '../scenarios/helpers.ts';
+import { ALL, contentsOf, putAll, scenario, slowScenario } from './mirror-scene.ts';
 
 slowScenario('copies keys, then follows all kinds of changes', async ({ source, start, expectEqual }) => {
   await putAll(source, ['deleted', 'touched']);

@@ -1,7 +1,7 @@
 /** `POST /v1/txn` on a healthy cluster. */
 import { beforeAll, describe, expect, it } from 'vitest';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { expectNoLeftovers, keyOn, onApply, readAll, run, startMove, transfer } from './helpers.js';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { expectNoLeftovers, keyOn, onApply, readAll, run, startMove, transfer } from './helpers.ts';
 
 let cluster: SimCluster;
 beforeAll(async () => {

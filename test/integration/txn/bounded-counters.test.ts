@@ -1,10 +1,10 @@
 /** Bounded counters on a simulated cluster. every-write.test.ts has the checks that all writes share. */
 import { describe, expect, it } from 'vitest';
-import type { TransactScope } from '../../../src/kv/client/index.js';
-import { LEVEL_4 } from '../../../src/shardctrl/index.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { simulate } from '../client/tapped-client.js';
-import { expectNoLeftovers, keyOn, onApply, readAll, run, together, useSoloCommits } from './helpers.js';
+import type { TransactScope } from '../../../src/kv/client/index.ts';
+import { LEVEL_4 } from '../../../src/shardctrl/index.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { simulate } from '../client/tapped-client.ts';
+import { expectNoLeftovers, keyOn, onApply, readAll, run, together, useSoloCommits } from './helpers.ts';
 
 const OUT_OF_RANGE = { status: 409, code: 'out_of_range' };
 

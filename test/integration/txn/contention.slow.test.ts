@@ -1,7 +1,7 @@
 /** Latency and fairness of transactions, in simulated time. */
 import { expect, it } from 'vitest';
-import { get, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { expectNoLeftovers, keyOn, onApply, readAll, run, send, transfer } from './helpers.js';
+import { get, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { expectNoLeftovers, keyOn, onApply, readAll, run, send, transfer } from './helpers.ts';
 
 it('commits on two shards within four times the latency of a put', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });

@@ -1,12 +1,12 @@
 /** Sends transactions to a simulated cluster over HTTP, and observes the entries that they produce. */
 import { expect, onTestFinished } from 'vitest';
-import type { Op, OpResult } from '../../../src/kv/api/index.js';
-import { Coordinator } from '../../../src/kv/data/txn/coordinator.js';
-import { decodeCommand, type KvCommand, type KvResult, KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { keysIn } from '../../kv/storage/store/support/moves.js';
-import { spyOn } from '../../sim/common/spy.js';
-import { type SimCluster, unwrap } from '../../support/sim-cluster.js';
+import type { Op, OpResult } from '../../../src/kv/api/index.ts';
+import { Coordinator } from '../../../src/kv/data/txn/coordinator.ts';
+import { decodeCommand, type KvCommand, type KvResult, KvStateMachine } from '../../../src/kv/storage/store/index.ts';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
+import { keysIn } from '../../kv/storage/store/support/moves.ts';
+import { spyOn } from '../../sim/common/spy.ts';
+import { type SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 interface Reply {
   readonly status: number;

@@ -1,14 +1,14 @@
 /** Appends over HTTP, on each path that a write can take. */
 import { beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { VALUE_BYTES_DEFAULT } from '../../../src/kv/api/limits/cluster-limits.js';
-import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.js';
-import { WRITES } from '../../../src/kv/storage/store/commands/apply-write.js';
-import { serveRequest } from '../../support/sim-api.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { gateAtTestLevel } from '../../support/test-level.js';
-import { sleep } from '../snapshot/helpers.js';
-import { TestWatch } from '../watch/test-watch.js';
-import { expectNoLeftovers, keyOn, onApply, run, together, useSoloCommits } from './helpers.js';
+import { VALUE_BYTES_DEFAULT } from '../../../src/kv/api/limits/cluster-limits.ts';
+import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.ts';
+import { WRITES } from '../../../src/kv/storage/store/commands/apply-write.ts';
+import { serveRequest } from '../../support/sim-api.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { gateAtTestLevel } from '../../support/test-level.ts';
+import { sleep } from '../snapshot/helpers.ts';
+import { TestWatch } from '../watch/test-watch.ts';
+import { expectNoLeftovers, keyOn, onApply, run, together, useSoloCommits } from './helpers.ts';
 
 let cluster: SimCluster;
 /** The log of the current test, on shard 1. */

@@ -1,8 +1,8 @@
 /** Many clients whose transactions share a key, on four shards with latency between the nodes. */
 import { expect, test } from 'vitest';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { TappedClient } from '../client/tapped-client.js';
-import { readAll, run, send, transfer } from './helpers.js';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { TappedClient } from '../client/tapped-client.ts';
+import { readAll, run, send, transfer } from './helpers.ts';
 
 test.each([
   ['smallest', 'a'],

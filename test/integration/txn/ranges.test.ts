@@ -1,13 +1,13 @@
 /** Comparisons of ranges over HTTP: what they mean on each path, and what a range lock keeps from happening. */
 import { afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
-import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.js';
-import { encodeFingerprint } from '../../../src/kv/server/http/keys/range-fingerprint.js';
-import { type KvCommand, KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { put, SimCluster } from '../../support/sim-cluster.js';
-import { secureCluster } from '../auth/secure-cluster.js';
-import { list, request, sleep } from '../snapshot/helpers.js';
-import { expectNoLeftovers, keyOn, onApply, run, send, startMove, together } from './helpers.js';
+import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.ts';
+import { encodeFingerprint } from '../../../src/kv/server/http/keys/range-fingerprint.ts';
+import { type KvCommand, KvStateMachine } from '../../../src/kv/storage/store/index.ts';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
+import { put, SimCluster } from '../../support/sim-cluster.ts';
+import { secureCluster } from '../auth/secure-cluster.ts';
+import { list, request, sleep } from '../snapshot/helpers.ts';
+import { expectNoLeftovers, keyOn, onApply, run, send, startMove, together } from './helpers.ts';
 
 let cluster: SimCluster;
 let count = 0;

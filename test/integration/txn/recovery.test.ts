@@ -1,10 +1,10 @@
 /** Transactions whose coordinator, participant or messages are lost at a chosen step. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { propose } from '../../../src/kv/cluster/rpc/waiting.js';
-import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.js';
-import { encodeCommand } from '../../../src/kv/storage/store/index.js';
-import { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { differences, verify } from '../verify/verify-helpers.js';
+import { propose } from '../../../src/kv/cluster/rpc/waiting.ts';
+import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.ts';
+import { encodeCommand } from '../../../src/kv/storage/store/index.ts';
+import { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { differences, verify } from '../verify/verify-helpers.ts';
 import {
   afterFirst,
   expectNoLeftovers,
@@ -16,7 +16,7 @@ import {
   startMove,
   transfer,
   useSoloCommits,
-} from './helpers.js';
+} from './helpers.ts';
 
 const HOME = 1;
 const OTHER = 2;

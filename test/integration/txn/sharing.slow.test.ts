@@ -1,13 +1,13 @@
 /** Transactions that share a commit, in simulated time. Each keeps its own outcome, whatever happens to the others. */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { DiskSpaceGuard } from '../../../src/kv/cluster/capacity/disk-space-guard.js';
-import { LockQueue } from '../../../src/kv/cluster/executor/lock-queue.js';
-import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.js';
-import { type KvCommand, txnName } from '../../../src/kv/storage/store/index.js';
-import { errorOf, put, SimCluster } from '../../support/sim-cluster.js';
-import { call } from '../routing/http-calls.js';
-import { sleep } from '../snapshot/helpers.js';
-import { expectNoLeftovers, keyOn, onApply, run, send, together, transfer, useSoloCommits } from './helpers.js';
+import { DiskSpaceGuard } from '../../../src/kv/cluster/capacity/disk-space-guard.ts';
+import { LockQueue } from '../../../src/kv/cluster/executor/lock-queue.ts';
+import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.ts';
+import { type KvCommand, txnName } from '../../../src/kv/storage/store/index.ts';
+import { errorOf, put, SimCluster } from '../../support/sim-cluster.ts';
+import { call } from '../routing/http-calls.ts';
+import { sleep } from '../snapshot/helpers.ts';
+import { expectNoLeftovers, keyOn, onApply, run, send, together, transfer, useSoloCommits } from './helpers.ts';
 
 let cluster: SimCluster;
 /** Keys of s1, s2 and s3, in byte order. */

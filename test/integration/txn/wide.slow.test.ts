@@ -1,12 +1,12 @@
 /** Transactions of up to 1,000 keys. */
 import { afterEach, expect, it, vi } from 'vitest';
-import { encodeIdempotency, idempotencyId } from '../../../src/kv/api/format/idempotency-codec.js';
-import { restoreFault, type StoredItem } from '../../../src/kv/api/format/restorable.js';
-import { MAX_TXN_KEYS } from '../../../src/kv/api/limits/cluster-limits.js';
-import type { KvResult } from '../../../src/kv/storage/store/index.js';
-import { SimEngine } from '../../support/engine/sim-engine-handle.js';
-import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { expectNoLeftovers, keyOn, onApply, readAll, run, send, transfer } from './helpers.js';
+import { encodeIdempotency, idempotencyId } from '../../../src/kv/api/format/idempotency-codec.ts';
+import { restoreFault, type StoredItem } from '../../../src/kv/api/format/restorable.ts';
+import { MAX_TXN_KEYS } from '../../../src/kv/api/limits/cluster-limits.ts';
+import type { KvResult } from '../../../src/kv/storage/store/index.ts';
+import { SimEngine } from '../../support/engine/sim-engine-handle.ts';
+import { put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { expectNoLeftovers, keyOn, onApply, readAll, run, send, transfer } from './helpers.ts';
 
 const MIB = 1_048_576;
 const keysOf = (prefix: string, length = MAX_TXN_KEYS) => Array.from({ length }, (_, i) => `${prefix}${i}`);

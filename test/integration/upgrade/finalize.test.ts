@@ -3,17 +3,17 @@
  * its new command.
  */
 import { beforeAll, expect, it, onTestFinished, vi } from 'vitest';
-import type { TxnRequest } from '../../../src/kv/api/data/keys.js';
-import type { KvRequest } from '../../../src/kv/api/index.js';
-import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
-import { propose } from '../../../src/kv/cluster/rpc/waiting.js';
-import { incr } from '../../../src/kv/storage/store/commands/incr.js';
-import { put as putCommand } from '../../../src/kv/storage/store/commands/put.js';
-import { encodeCommand, type KvCommand } from '../../../src/kv/storage/store/index.js';
-import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
-import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { SimRedis } from '../../support/sim-redis.js';
-import { gateAtTestLevel, TEST_LEVEL } from '../../support/test-level.js';
+import type { TxnRequest } from '../../../src/kv/api/data/keys.ts';
+import type { KvRequest } from '../../../src/kv/api/index.ts';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.ts';
+import { propose } from '../../../src/kv/cluster/rpc/waiting.ts';
+import { incr } from '../../../src/kv/storage/store/commands/incr.ts';
+import { put as putCommand } from '../../../src/kv/storage/store/commands/put.ts';
+import { encodeCommand, type KvCommand } from '../../../src/kv/storage/store/index.ts';
+import { NEWEST_LEVEL } from '../../../src/shardctrl/index.ts';
+import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { SimRedis } from '../../support/sim-redis.ts';
+import { gateAtTestLevel, TEST_LEVEL } from '../../support/test-level.ts';
 
 const [OLD, NEW] = [NEWEST_LEVEL, TEST_LEVEL];
 const TIMEOUT_MS = 5_000;

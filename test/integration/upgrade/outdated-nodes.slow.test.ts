@@ -1,7 +1,7 @@
 /** Nodes that are two releases apart do not work together, and both sides say what to do. */
 import { expect, it } from 'vitest';
-import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
-import { SimCluster } from '../../support/sim-cluster.js';
+import { NEWEST_LEVEL } from '../../../src/shardctrl/index.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
 
 const [TOO_OLD, PREVIOUS] = [NEWEST_LEVEL - 2, NEWEST_LEVEL - 1];
 const ADVICE = 'first upgrade every node to 0.6.0';

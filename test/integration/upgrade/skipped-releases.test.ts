@@ -1,8 +1,8 @@
 /** A cluster below the previous release's feature level finalizes that far automatically, and serves no keys before. */
 import { expect, it } from 'vitest';
-import { FIRST_LEVEL, NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
-import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { SimRedis } from '../../support/sim-redis.js';
+import { FIRST_LEVEL, NEWEST_LEVEL } from '../../../src/shardctrl/index.ts';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { SimRedis } from '../../support/sim-redis.ts';
 
 const [SKIPPED, PREVIOUS] = [NEWEST_LEVEL - 2, NEWEST_LEVEL - 1];
 const TIMEOUT_MS = 8_000;

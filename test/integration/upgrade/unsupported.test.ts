@@ -1,10 +1,10 @@
 /** Entries and states that this build cannot interpret stop the replica, and proposals cannot introduce them. */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from 'node:zlib';
 import { describe, expect, it, vi } from 'vitest';
-import { propose } from '../../../src/kv/cluster/rpc/waiting.js';
-import { encodeCommand } from '../../../src/kv/storage/store/index.js';
-import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { TEST_LEVEL } from '../../support/test-level.js';
+import { propose } from '../../../src/kv/cluster/rpc/waiting.ts';
+import { encodeCommand } from '../../../src/kv/storage/store/index.ts';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { TEST_LEVEL } from '../../support/test-level.ts';
 
 const controllerEntry = (fields: object) => Buffer.from(`\x01${JSON.stringify({ timestampMs: 1, ...fields })}`);
 

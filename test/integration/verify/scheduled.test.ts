@@ -1,12 +1,12 @@
 /** Scheduled verification on a simulated cluster. */
 import { describe, expect, it, vi } from 'vitest';
-import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
-import { propose } from '../../../src/kv/cluster/rpc/waiting.js';
-import { verificationStatusOf } from '../../../src/kv/maintenance/verify/schedule.js';
-import { recordKey } from '../../../src/kv/storage/store/format/key-layout.js';
-import { encodeControllerCommand, NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { followerOf, keyOf, openSnapshots, populatedCluster, RECORD_TABLE, tamper, verify } from './verify-helpers.js';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.ts';
+import { propose } from '../../../src/kv/cluster/rpc/waiting.ts';
+import { verificationStatusOf } from '../../../src/kv/maintenance/verify/schedule.ts';
+import { recordKey } from '../../../src/kv/storage/store/format/key-layout.ts';
+import { encodeControllerCommand, NEWEST_LEVEL } from '../../../src/shardctrl/index.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { followerOf, keyOf, openSnapshots, populatedCluster, RECORD_TABLE, tamper, verify } from './verify-helpers.ts';
 
 const TIMEOUT_MS = 5_000;
 

@@ -1,6 +1,6 @@
-import type { VerifyDifference, VerifyRequest, VerifyView } from '../../../src/kv/node/index.js';
-import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import type { VerifyDifference, VerifyRequest, VerifyView } from '../../../src/kv/node/index.ts';
+import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
 
 export const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);
 export const RECORD_TABLE = 0x10;

@@ -1,7 +1,7 @@
 /** Verification under load, failures and resource limits. */
 import { describe, expect, it } from 'vitest';
-import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
-import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.ts';
+import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 import {
   awaitRun,
   BIG,
@@ -13,7 +13,7 @@ import {
   startRun,
   stateOf,
   verify,
-} from './verify-helpers.js';
+} from './verify-helpers.ts';
 
 describe('verifying healthy replicas', () => {
   it('is clean under writes, at one index, and visible from any node', async () => {

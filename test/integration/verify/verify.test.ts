@@ -1,10 +1,10 @@
 /** Replica and plan verification on a simulated cluster. */
 import { describe, expect, it } from 'vitest';
-import { encodeRecord } from '../../../src/kv/api/format/record-codec.js';
-import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
-import { recordKey, slotIndexKey } from '../../../src/kv/storage/store/format/key-layout.js';
-import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
-import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { encodeRecord } from '../../../src/kv/api/format/record-codec.ts';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.ts';
+import { recordKey, slotIndexKey } from '../../../src/kv/storage/store/format/key-layout.ts';
+import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.ts';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 import {
   awaitRun,
   differences,
@@ -18,7 +18,7 @@ import {
   startRun,
   tamper,
   verify,
-} from './verify-helpers.js';
+} from './verify-helpers.ts';
 
 describe('verifying a corrupt replica', () => {
   it('names the corrupt key without stopping the replica', async () => {

@@ -1,15 +1,15 @@
 /** Watches whose cursors or numbers are chosen to cost a node as much as possible. */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { type Cursor, CursorCodec, endOfEntry } from '../../../src/kv/api/watch/watch-cursor.js';
-import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.js';
-import { PinnedViews } from '../../../src/kv/cluster/replica/pinned-views.js';
-import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
-import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
-import { HistoryClient } from '../../../src/kv/data/watch/history-client.js';
-import { handleApi } from '../../support/http-exchange.js';
-import { put, SimCluster } from '../../support/sim-cluster.js';
-import { reshard } from '../scenarios/helpers.js';
-import { TestWatch } from './test-watch.js';
+import { type Cursor, CursorCodec, endOfEntry } from '../../../src/kv/api/watch/watch-cursor.ts';
+import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.ts';
+import { PinnedViews } from '../../../src/kv/cluster/replica/pinned-views.ts';
+import { Rpc } from '../../../src/kv/cluster/rpc/rpc.ts';
+import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { HistoryClient } from '../../../src/kv/data/watch/history-client.ts';
+import { handleApi } from '../../support/http-exchange.ts';
+import { put, SimCluster } from '../../support/sim-cluster.ts';
+import { reshard } from '../scenarios/helpers.ts';
+import { TestWatch } from './test-watch.ts';
 
 let cluster: SimCluster;
 beforeEach(async () => {

@@ -1,12 +1,12 @@
 /** The events, errors and limits of `GET /v1/watch` on a simulated cluster without faults. */
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { HistoryClient } from '../../../src/kv/data/watch/history-client.js';
-import { ShardFeed } from '../../../src/kv/data/watch/shard-feed.js';
-import { History } from '../../../src/kv/storage/store/state/history.js';
-import { Replica } from '../../../src/raft/runtime/replica.js';
-import { put, SimCluster } from '../../support/sim-cluster.js';
-import { call, ownerOf, rejection, TestWatch } from './test-watch.js';
+import { HistoryClient } from '../../../src/kv/data/watch/history-client.ts';
+import { ShardFeed } from '../../../src/kv/data/watch/shard-feed.ts';
+import { History } from '../../../src/kv/storage/store/state/history.ts';
+import { Replica } from '../../../src/raft/runtime/replica.ts';
+import { put, SimCluster } from '../../support/sim-cluster.ts';
+import { call, ownerOf, rejection, TestWatch } from './test-watch.ts';
 
 let cluster: SimCluster;
 beforeEach(async () => {

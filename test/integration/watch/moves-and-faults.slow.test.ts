@@ -1,9 +1,9 @@
 /** Watches across slot moves, retired shards, snapshots, lagging replicas and outages. */
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { CursorCodec } from '../../../src/kv/api/watch/watch-cursor.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { reshard } from '../scenarios/helpers.js';
-import { moveKey, ownerOf, rejection, TestWatch } from './test-watch.js';
+import { CursorCodec } from '../../../src/kv/api/watch/watch-cursor.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { reshard } from '../scenarios/helpers.ts';
+import { moveKey, ownerOf, rejection, TestWatch } from './test-watch.ts';
 
 let cluster: SimCluster;
 afterEach(() => {

@@ -1,9 +1,9 @@
 /** Opens watches on a simulated cluster through the HTTP route. */
 
-import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { type ExchangeResponse, handleApi } from '../../support/http-exchange.js';
-import { type SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { parseEvents, type ReceivedEvent } from '../../support/watch-events.js';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
+import { type ExchangeResponse, handleApi } from '../../support/http-exchange.ts';
+import { type SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { parseEvents, type ReceivedEvent } from '../../support/watch-events.ts';
 
 export function call(
   cluster: SimCluster,

@@ -1,8 +1,8 @@
 /** The rate limits on denials and rejections in the audit log. */
 import { beforeEach, expect, it } from 'vitest';
-import { AuditLog } from '../../../src/kv/auth/audit-log.js';
-import { createPrincipal } from '../../../src/kv/auth/principal.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
+import { AuditLog } from '../../../src/kv/auth/audit-log.ts';
+import { createPrincipal } from '../../../src/kv/auth/principal.ts';
+import { SimClock, SimScheduler } from '../../support/clock.ts';
 
 let scheduler: SimScheduler;
 let lines: object[];

@@ -1,10 +1,10 @@
 /** Tries every route of the route tables with every kind of token. A new admin route needs no change here. */
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
-import { backupRoutes } from '../../../src/kv/api/admin/backup.js';
-import { createEndpoints } from '../../../src/kv/server/http/admin/endpoints.js';
-import { DATA_ROUTES } from '../../../src/kv/server/http/data/routes.js';
-import { ROOT_TOKEN } from '../../support/sim-auth.js';
-import { SecureFixture } from './secure-fixture.js';
+import { backupRoutes } from '../../../src/kv/api/admin/backup.ts';
+import { createEndpoints } from '../../../src/kv/server/http/admin/endpoints.ts';
+import { DATA_ROUTES } from '../../../src/kv/server/http/data/routes.ts';
+import { ROOT_TOKEN } from '../../support/sim-auth.ts';
+import { SecureFixture } from './secure-fixture.ts';
 
 const api = new SecureFixture();
 const TOKENS = {

@@ -1,8 +1,8 @@
 /** Authorization at the HTTP level: its order relative to the body, redacted responses and what is logged. */
 import { once } from 'node:events';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { ok } from '../../../src/kv/api/result.js';
-import { SecureFixture } from './secure-fixture.js';
+import { ok } from '../../../src/kv/api/result.ts';
+import { SecureFixture } from './secure-fixture.ts';
 
 let api: SecureFixture;
 beforeEach(async () => {

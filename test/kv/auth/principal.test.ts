@@ -1,8 +1,8 @@
 /** Compares the range arithmetic of grants with plain prefix matching, over all short keys of boundary bytes. */
 import { expect, it } from 'vitest';
-import { toRead, toWrite } from '../../../src/kv/api/auth/access.js';
-import { rangeOf } from '../../../src/kv/api/data/key-range.js';
-import { createPrincipal, Role } from '../../../src/kv/auth/principal.js';
+import { toRead, toWrite } from '../../../src/kv/api/auth/access.ts';
+import { rangeOf } from '../../../src/kv/api/data/key-range.ts';
+import { createPrincipal, Role } from '../../../src/kv/auth/principal.ts';
 
 const upTo = (length: number): Buffer[] => [
   Buffer.alloc(0),

@@ -1,12 +1,12 @@
 /** The real HTTP server and authenticator, over fake services and a table of tokens that tests can change. */
-import { formatToken } from '../../../src/kv/api/auth/token.js';
-import { AccessCache } from '../../../src/kv/auth/access-cache.js';
-import { AuditLog } from '../../../src/kv/auth/audit-log.js';
-import { Authenticator, hashToken } from '../../../src/kv/auth/authenticator.js';
-import { createNodeClock } from '../../../src/kv/node/system-ports.js';
-import type { StoredToken } from '../../../src/shardctrl/index.js';
-import { authSettings } from '../../support/sim-auth.js';
-import { ApiFixture } from '../server/http/api-fixture.js';
+import { formatToken } from '../../../src/kv/api/auth/token.ts';
+import { AccessCache } from '../../../src/kv/auth/access-cache.ts';
+import { AuditLog } from '../../../src/kv/auth/audit-log.ts';
+import { Authenticator, hashToken } from '../../../src/kv/auth/authenticator.ts';
+import { createNodeClock } from '../../../src/kv/node/system-ports.ts';
+import type { StoredToken } from '../../../src/shardctrl/index.ts';
+import { authSettings } from '../../support/sim-auth.ts';
+import { ApiFixture } from '../server/http/api-fixture.ts';
 
 const ROLES = [
   { name: 'app', grants: [{ prefix: 'app/', access: 'readwrite' }] },

@@ -2,10 +2,10 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import { hashToken } from '../../../src/kv/auth/authenticator.js';
-import { loadAuthSettings } from '../../../src/kv/auth/token-files.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
+import { hashToken } from '../../../src/kv/auth/authenticator.ts';
+import { loadAuthSettings } from '../../../src/kv/auth/token-files.ts';
+import { SimClock, SimScheduler } from '../../support/clock.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const [OLD, NEW] = ['old-secret-0123456789', 'new-secret-0123456789'];
 const dir = temporaryDirectory(afterAll);

@@ -3,8 +3,8 @@ import { createServer, type IncomingMessage, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { Readable } from 'node:stream';
 import { vi } from 'vitest';
-import { run } from '../../../src/kv/cli/program.js';
-import { type CliResult, cleanEnvironment, type RunOptions } from './run-cli.js';
+import { run } from '../../../src/kv/cli/program.ts';
+import { type CliResult, cleanEnvironment, type RunOptions } from './run-cli.ts';
 
 interface InProcessOptions extends RunOptions {
   /** Whether stdin is a terminal. */

@@ -2,13 +2,13 @@
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
-import { until } from '../../../src/kv/chaos/support/until.js';
-import { freePorts } from '../../e2e/support/ports.js';
-import { PROGRAM } from '../../e2e/support/program.js';
-import { Child } from '../../support/child.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
-import { fakeNode, json } from './fake-node.js';
-import { cleanEnvironment, runCli } from './run-cli.js';
+import { until } from '../../../src/kv/chaos/support/until.ts';
+import { freePorts } from '../../e2e/support/ports.ts';
+import { PROGRAM } from '../../e2e/support/program.ts';
+import { Child } from '../../support/child.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { fakeNode, json } from './fake-node.ts';
+import { cleanEnvironment, runCli } from './run-cli.ts';
 
 test('prints help, version and completions to stdout', async () => {
   const help = await runCli(['--help']);

@@ -1,7 +1,7 @@
 /** Usage errors, endpoint handling and `config print`. */
 import { describe, expect, test } from 'vitest';
-import { fakeNode, json, problem, runAgainst, runInProcess } from './fake-node.js';
-import { runCli } from './run-cli.js';
+import { fakeNode, json, problem, runAgainst, runInProcess } from './fake-node.ts';
+import { runCli } from './run-cli.ts';
 
 const HELP = " (see 'quorate --help')\n";
 

@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { PROGRAM } from '../../e2e/support/program.js';
+import { PROGRAM } from '../../e2e/support/program.ts';
 
 export interface CliResult {
   readonly exit: number | null;

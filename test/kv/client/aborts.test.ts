@@ -1,9 +1,9 @@
 /** What an attempt that its caller aborted says about a node. */
 import { expect, it } from 'vitest';
-import { abortable } from '../../../src/kv/client/abort.js';
-import { type HttpSend, QuorateClient } from '../../../src/kv/client/index.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { json, raw } from './fake-cluster.js';
+import { abortable } from '../../../src/kv/client/abort.ts';
+import { type HttpSend, QuorateClient } from '../../../src/kv/client/index.ts';
+import { SimClock, SimScheduler } from '../../support/clock.ts';
+import { json, raw } from './fake-cluster.ts';
 
 const FOUND = { status: 200, value: 'v', encoding: 'utf8', content_type: '', revision: '1', version: 1, shard: 's1' };
 

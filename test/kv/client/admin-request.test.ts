@@ -1,8 +1,8 @@
 /** Tests `client.admin.request` against the real HTTP server. */
 import { expect, it, onTestFinished } from 'vitest';
-import { QuorateClient } from '../../../src/kv/client/index.js';
-import { ApiFixture } from '../server/http/api-fixture.js';
-import { RESPONSE } from '../server/http/fake-services.js';
+import { QuorateClient } from '../../../src/kv/client/index.ts';
+import { ApiFixture } from '../server/http/api-fixture.ts';
+import { RESPONSE } from '../server/http/fake-services.ts';
 
 it("delivers path, query and body fields to the route's handler", async () => {
   const api = await new ApiFixture().start();

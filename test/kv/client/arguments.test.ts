@@ -2,8 +2,8 @@
 import { getEventListeners } from 'node:events';
 import { runInNewContext } from 'node:vm';
 import { expect, test } from 'vitest';
-import { type HttpRequest, QuorateClient } from '../../../src/kv/client/index.js';
-import { fixture, problem, stored } from './fake-cluster.js';
+import { type HttpRequest, QuorateClient } from '../../../src/kv/client/index.ts';
+import { fixture, problem, stored } from './fake-cluster.ts';
 
 test.each<[keyof QuorateClient | keyof QuorateClient['admin'], unknown[], string]>([
   ['put', ['k', undefined], 'TypeError: value: expected string or Uint8Array, got undefined'],

@@ -7,8 +7,8 @@ import { type AddressInfo, connect, type Socket } from 'node:net';
 import { createServer as createTlsServer } from 'node:tls';
 import { gzipSync } from 'node:zlib';
 import { afterEach, expect, test } from 'vitest';
-import { createAxiosSend, NotSent } from '../../../src/kv/client/index.js';
-import { credentialsOf, newAuthority } from '../../support/certificates.js';
+import { createAxiosSend, NotSent } from '../../../src/kv/client/index.ts';
+import { credentialsOf, newAuthority } from '../../support/certificates.ts';
 
 let server: Server | undefined;
 const { send, close } = createAxiosSend();

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { createServer, type RequestListener, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
-import { newLeaseId } from '../../../src/kv/api/data/leases.js';
-import { OutcomeUnknown, QuorateClient, type QuorateClientOptions } from '../../../src/kv/client/index.js';
+import { newLeaseId } from '../../../src/kv/api/data/leases.ts';
+import { OutcomeUnknown, QuorateClient, type QuorateClientOptions } from '../../../src/kv/client/index.ts';
 
 const NODE = { 'X-Quorate-Epoch': '1', 'X-Quorate-Cluster': 'aaaaaaaa' };
 const STORED = JSON.stringify({ revision: '7', version: 1, shard: 's1' });

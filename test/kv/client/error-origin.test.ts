@@ -1,7 +1,7 @@
 /** Which node an error names, and how the client treats a node that belongs to no cluster. */
 import { expect, test } from 'vitest';
-import { type HttpSend, NotSent, QuorateClient } from '../../../src/kv/client/index.js';
-import { fixture, JumpingClock, json, problem, raw } from './fake-cluster.js';
+import { type HttpSend, NotSent, QuorateClient } from '../../../src/kv/client/index.ts';
+import { fixture, JumpingClock, json, problem, raw } from './fake-cluster.ts';
 
 const MEMBER = { 'x-quorate-cluster': 'c' };
 const NOT_JOINED = problem(503, 'unavailable', { detail: 'this node has not joined' }, { 'x-quorate-epoch': '0' });

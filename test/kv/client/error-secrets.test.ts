@@ -1,7 +1,7 @@
 /** Applications log the client's errors whole, so no part of an error may hold a password. */
 import { inspect } from 'node:util';
 import { expect, it } from 'vitest';
-import { QuorateClient } from '../../../src/kv/client/index.js';
+import { QuorateClient } from '../../../src/kv/client/index.ts';
 
 async function errorOf(endpoint: string): Promise<unknown> {
   const send = async () => ({ status: 403, headers: {}, body: Buffer.of() });

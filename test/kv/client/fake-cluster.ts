@@ -1,7 +1,7 @@
 /** A client with scripted responses and a clock that jumps to the next timer. */
 
-import type { QuorateClientOptions } from '../../../src/kv/client/index.js';
-import { type HttpRequest, type HttpResponse, type HttpSend, QuorateClient } from '../../../src/kv/client/index.js';
+import type { QuorateClientOptions } from '../../../src/kv/client/index.ts';
+import { type HttpRequest, type HttpResponse, type HttpSend, QuorateClient } from '../../../src/kv/client/index.ts';
 
 export class JumpingClock {
   nowMs = 0;

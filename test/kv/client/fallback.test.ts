@@ -1,9 +1,9 @@
 /** A client with `direct: 'fallback'`, when its endpoints stop working. */
 import { expect, it, onTestFinished } from 'vitest';
-import { type HttpRequest, QuorateClient } from '../../../src/kv/client/index.js';
-import { NotSent } from '../../../src/kv/client/transport/http-send.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { json, problem, raw } from './fake-cluster.js';
+import { type HttpRequest, QuorateClient } from '../../../src/kv/client/index.ts';
+import { NotSent } from '../../../src/kv/client/transport/http-send.ts';
+import { SimClock, SimScheduler } from '../../support/clock.ts';
+import { json, problem, raw } from './fake-cluster.ts';
 
 /** What responds at an address: a node of cluster `a` or `b`, or one that has been removed from `a`. */
 type Host = 'a' | 'b' | 'removed';

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { createAxiosSend } from '../../../src/kv/client/index.js';
+import { createAxiosSend } from '../../../src/kv/client/index.ts';
 
 async function warmPool(longPoll = false) {
   const sockets: Socket[] = [];

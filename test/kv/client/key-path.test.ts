@@ -1,8 +1,8 @@
 /** Encoding of keys in URLs. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { encodeBytes, encodeKeyPath, keyBytes } from '../../../src/kv/client/index.js';
-import { fixture, raw } from './fake-cluster.js';
+import { encodeBytes, encodeKeyPath, keyBytes } from '../../../src/kv/client/index.ts';
+import { fixture, raw } from './fake-cluster.ts';
 
 /** Decodes a key independently of the server, following docs/api.md. */
 function keyOfUrl(url: string): Buffer {
@@ -31,7 +31,7 @@ describe('keys in URLs', () => {
   test('round-trips any key through a path', async () => {
     const { client, sent } = fixture(() => raw('v'));
     await fc.assert(
-      fc.asyncProperty(anyKey, async (key) => {
+      fc.property(anyKey, async (key) => {
         await client.get(key);
         expect(keyOfUrl(sent.at(-1)?.url ?? '')).toEqual(Buffer.from(key));
       }),
@@ -39,8 +39,8 @@ describe('keys in URLs', () => {
     );
   });
 
-  test('round-trips any bytes through a query', () => {
-    fc.assert(
+  test('round-trips any bytes through a query', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
         const text = encodeBytes(bytes);
         expect(text).toMatch(/^[A-Za-z0-9\-._~%]*$/);

@@ -1,9 +1,9 @@
 /** Direct routing to shard leaders. */
 import { expect, test } from 'vitest';
-import { LeaderDirectory } from '../../../src/kv/client/calls/leader-directory.js';
-import { NotSent } from '../../../src/kv/client/index.js';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { fixture, json, problem, type Reply, raw, stored } from './fake-cluster.js';
+import { LeaderDirectory } from '../../../src/kv/client/calls/leader-directory.ts';
+import { NotSent } from '../../../src/kv/client/index.ts';
+import { slotOfKey } from '../../../src/shardctrl/index.ts';
+import { fixture, json, problem, type Reply, raw, stored } from './fake-cluster.ts';
 
 /** Two shards with half of the slots each, led by n2 and n3. */
 function view(epoch: number, leaders: { s1: string | null; s2: string | null } = { s1: 'n2', s2: 'n3' }) {

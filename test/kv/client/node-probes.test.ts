@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { LeaderDirectory } from '../../../src/kv/client/calls/leader-directory.js';
-import { NodeProbes } from '../../../src/kv/client/calls/node-probes.js';
-import { systemClock } from '../../../src/kv/client/system-ports.js';
-import type { HttpSend } from '../../../src/kv/client/transport/http-send.js';
+import { LeaderDirectory } from '../../../src/kv/client/calls/leader-directory.ts';
+import { NodeProbes } from '../../../src/kv/client/calls/node-probes.ts';
+import { systemClock } from '../../../src/kv/client/system-ports.ts';
+import type { HttpSend } from '../../../src/kv/client/transport/http-send.ts';
 
 const [REPORTER, FOREIGN, OWN] = ['http://reporter', 'http://foreign', 'http://own'];
 

@@ -1,7 +1,7 @@
 /** The requests that client methods send, and how they decode responses. */
 import { expect, test } from 'vitest';
-import type { PutOptions } from '../../../src/kv/client/index.js';
-import { fixture, json, problem, raw, stored } from './fake-cluster.js';
+import type { PutOptions } from '../../../src/kv/client/index.ts';
+import { fixture, json, problem, raw, stored } from './fake-cluster.ts';
 
 test('get returns value and metadata, or null', async () => {
   const { client } = fixture(() => ({

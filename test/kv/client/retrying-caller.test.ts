@@ -1,7 +1,7 @@
 /** Retry safety, backoff and deadlines. */
 import { describe, expect, test } from 'vitest';
-import { NotSent, OutcomeUnknown, QuorateError } from '../../../src/kv/client/index.js';
-import { fixture, json, problem, type Reply, raw, stored } from './fake-cluster.js';
+import { NotSent, OutcomeUnknown, QuorateError } from '../../../src/kv/client/index.ts';
+import { fixture, json, problem, type Reply, raw, stored } from './fake-cluster.ts';
 
 const FAILURES: Readonly<Record<string, () => Reply>> = {
   'connection refused': () => new NotSent('connect ECONNREFUSED'),

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
-import { createAxiosSend } from '../../../src/kv/client/index.js';
-import { credentialsOf, newAuthority } from '../../support/certificates.js';
+import { createAxiosSend } from '../../../src/kv/client/index.ts';
+import { credentialsOf, newAuthority } from '../../support/certificates.ts';
 
 test('follows a new CA, and keeps the previous one while its file is incomplete', async () => {
   const [first, second] = [await newAuthority(), await newAuthority()];

@@ -1,8 +1,8 @@
 /** A client that is given many large writes at once uploads only some of them at a time. */
 import { setImmediate } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { type HttpResponse, OutcomeUnknown, QuorateClient } from '../../../src/kv/client/index.js';
-import { json, problem, stored } from './fake-cluster.js';
+import { type HttpResponse, OutcomeUnknown, QuorateClient } from '../../../src/kv/client/index.ts';
+import { json, problem, stored } from './fake-cluster.ts';
 
 const LARGE = Buffer.alloc(1024 * 1024);
 

@@ -1,9 +1,9 @@
 /** How a watch decodes scripted streams and reconnects. */
 
 import { expect, test } from 'vitest';
-import { createEventDecoder } from '../../../src/kv/client/coordination/watch-events.js';
-import { NotSent, type WatchOptions } from '../../../src/kv/client/index.js';
-import { fixture, problem, type Reply, raw } from './fake-cluster.js';
+import { createEventDecoder } from '../../../src/kv/client/coordination/watch-events.ts';
+import { NotSent, type WatchOptions } from '../../../src/kv/client/index.ts';
+import { fixture, problem, type Reply, raw } from './fake-cluster.ts';
 
 const frame = (event: string, id: string, data = {}) => `event: ${event}\nid: ${id}\ndata: ${JSON.stringify(data)}\n\n`;
 const put = (id: string, fields: object = { value: 'é', encoding: 'utf8' }) =>

@@ -7,16 +7,16 @@ import {
   MAX_CLUSTER_REPLICAS,
   MAX_CLUSTER_SHARDS,
   MAX_CLUSTER_TEXT_LENGTH,
-} from '../../../src/kv/api/limits/cluster-limits.js';
-import { commonSettingsOf } from '../../../src/kv/config/common-settings.js';
-import { loadNodeConfig } from '../../../src/kv/config/config.js';
+} from '../../../src/kv/api/limits/cluster-limits.ts';
+import { commonSettingsOf } from '../../../src/kv/config/common-settings.ts';
+import { loadNodeConfig } from '../../../src/kv/config/config.ts';
 import {
   decodeControllerCommand,
   encodeControllerCommand,
   MAX_REPLICAS,
   MAX_SHARDS,
-} from '../../../src/shardctrl/index.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
+} from '../../../src/shardctrl/index.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const directory = temporaryDirectory(afterAll);
 

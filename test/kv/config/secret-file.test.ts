@@ -2,9 +2,9 @@
 import { mkdirSync, readdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { writeSecretFile } from '../../../src/kv/config/secret-file.js';
-import { needsPosix } from '../../support/platform.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
+import { writeSecretFile } from '../../../src/kv/config/secret-file.ts';
+import { needsPosix } from '../../support/platform.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 it.for([
   ['a directory', (path: string) => mkdirSync(path)],

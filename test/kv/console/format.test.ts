@@ -1,6 +1,6 @@
 /** The console's relative times. */
 import { expect, it } from 'vitest';
-import { relativeText } from '../../../src/kv/console/lib/format.js';
+import { relativeText } from '../../../src/kv/console/lib/format.ts';
 
 const [SECOND, MINUTE, HOUR, DAY] = [1e3, 6e4, 36e5, 864e5];
 

@@ -1,11 +1,11 @@
 /** The console's handling of keys and values: escaping, folder listings, formats and grants. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { ListedKey, ListOptions } from '../../../src/kv/client/index.js';
-import { allows, grantedPrefixes } from '../../../src/kv/console/keys/grants.js';
-import { listFolder } from '../../../src/kv/console/keys/listing.js';
-import { formatJson, fromDraft, hexDump, toDraft } from '../../../src/kv/console/keys/value-formats.js';
-import { keyText, parseKey } from '../../../src/kv/console/lib/key-text.js';
+import type { ListedKey, ListOptions } from '../../../src/kv/client/index.ts';
+import { allows, grantedPrefixes } from '../../../src/kv/console/keys/grants.ts';
+import { listFolder } from '../../../src/kv/console/keys/listing.ts';
+import { formatJson, fromDraft, hexDump, toDraft } from '../../../src/kv/console/keys/value-formats.ts';
+import { keyText, parseKey } from '../../../src/kv/console/lib/key-text.ts';
 
 const anyBytes = fc.oneof(
   fc.uint8Array().map((bytes) => Buffer.from(bytes)),
@@ -15,8 +15,8 @@ const anyBytes = fc.oneof(
 );
 
 describe('key text', () => {
-  it('round-trips any bytes', () => {
-    fc.assert(fc.property(anyBytes, (key) => parseKey(keyText(key)).equals(key)));
+  it('round-trips any bytes', async () => {
+    await fc.assert(fc.property(anyBytes, (key) => parseKey(keyText(key)).equals(key)));
   });
 
   it('reveals characters that would disguise a key', () => {
@@ -49,20 +49,22 @@ describe('values', () => {
       .map(({ text }) => text)
       .join('');
 
-  it('survive a text area, which normalizes line ends', () => {
+  it('survive a text area, which normalizes line ends', async () => {
     const survives = (value: Buffer) => {
       const draft = toDraft(value, 'Text');
       return fromDraft({ ...draft, text: draft.text.replace(/\r\n?/g, '\n') }).equals(value);
     };
-    fc.assert(fc.property(anyBytes, survives));
+    await fc.assert(fc.property(anyBytes, survives));
   });
 
   it.each(['a', '0g'])('are rejected as hex %s', (text) => {
     expect(() => fromDraft({ encoding: 'Hex', text })).toThrow('pairs of hex digits');
   });
 
-  it('are indented like JSON.stringify', () => {
-    fc.assert(fc.property(fc.jsonValue(), (json) => indented(JSON.stringify(json)) === JSON.stringify(json, null, 2)));
+  it('are indented like JSON.stringify', async () => {
+    await fc.assert(
+      fc.property(fc.jsonValue(), (json) => indented(JSON.stringify(json)) === JSON.stringify(json, null, 2)),
+    );
   });
 
   it('keep large numbers and the order of members', () => {

@@ -1,6 +1,6 @@
 /** The console's polling: one request at a time, and no refresh lost. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { Poller } from '../../../src/kv/console/lib/poller.js';
+import { Poller } from '../../../src/kv/console/lib/poller.ts';
 
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());

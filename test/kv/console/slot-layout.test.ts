@@ -1,7 +1,7 @@
 /** What the console draws and counts while a move is half done. */
 import { expect, it } from 'vitest';
-import type { PlanMoveView, PlanView } from '../../../src/kv/client/index.js';
-import { clip, movedSlots, segmentsOf, startsFrom } from '../../../src/kv/console/reshard/slot-layout.js';
+import type { PlanMoveView, PlanView } from '../../../src/kv/client/index.ts';
+import { clip, movedSlots, segmentsOf, startsFrom } from '../../../src/kv/console/reshard/slot-layout.ts';
 
 const owners = [
   { id: 's1', slots: '0-49,60-99' },

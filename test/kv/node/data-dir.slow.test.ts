@@ -2,21 +2,12 @@
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
-import type { NodeConfig } from '../../../src/kv/config/config.js';
-import { openDataDir } from '../../../src/kv/node/data-dir.js';
-import { newIncarnation, saveIdentity } from '../../../src/kv/node/identity.js';
-import { saveFence } from '../../../src/kv/node/marker-files.js';
-import { quarantineFiles } from '../../../src/kv/node/quarantine.js';
-import * as logStorage from '../../../src/raft/log/worker-log-storage.js';
-import { workerUrl } from '../../raft/log/bundled-worker.js';
-
-// The log's worker thread cannot load TypeScript.
-beforeEach(() => {
-  const open = logStorage.openLogStorage;
-  const spy = vi.spyOn(logStorage, 'openLogStorage').mockImplementation((options) => open({ ...options, workerUrl }));
-  return () => spy.mockRestore();
-});
+import { expect, it, onTestFinished } from 'vitest';
+import type { NodeConfig } from '../../../src/kv/config/config.ts';
+import { openDataDir } from '../../../src/kv/node/data-dir.ts';
+import { newIncarnation, saveIdentity } from '../../../src/kv/node/identity.ts';
+import { saveFence } from '../../../src/kv/node/marker-files.ts';
+import { quarantineFiles } from '../../../src/kv/node/quarantine.ts';
 
 /** Returns a drained node's directory, whose log is still open. */
 async function drainedDirectory() {

@@ -1,10 +1,10 @@
 import { setImmediate } from 'node:timers/promises';
 import { expect, it, vi } from 'vitest';
-import { DiskProbe } from '../../../src/kv/node/disk-probe.js';
-import type { LogStorage, ReplicaHost } from '../../../src/raft/index.js';
-import { DiskMonitor } from '../../../src/raft/runtime/disk-monitor.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
+import { DiskProbe } from '../../../src/kv/node/disk-probe.ts';
+import type { LogStorage, ReplicaHost } from '../../../src/raft/index.ts';
+import { DiskMonitor } from '../../../src/raft/runtime/disk-monitor.ts';
+import { SimClock, SimScheduler } from '../../support/clock.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 it.each([
   ['syncs a file repeatedly while the log is idle', false, 2],
@@ -13,7 +13,7 @@ it.each([
   const dir = temporaryDirectory();
   const scheduler = new SimScheduler();
   const disk = new DiskMonitor({ full: false }, { full: false });
-  if (isWaiting) disk.track('log', new Promise(() => undefined));
+  if (isWaiting) void disk.track('log', new Promise(() => undefined));
   disk.advance(250);
   const clock = new SimClock(scheduler);
   const track = vi.spyOn(disk, 'track');

@@ -1,8 +1,8 @@
 import { existsSync, readdirSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { DiskReserve } from '../../../src/kv/node/disk-reserve.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
+import { DiskReserve } from '../../../src/kv/node/disk-reserve.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const MIB = 1024 * 1024;
 const ROOMY = { totalBytes: 256 * MIB, freeBytes: 200 * MIB };

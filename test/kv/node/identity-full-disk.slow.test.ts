@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { MAY_MOUNT } from '../../e2e/support/mounts.js';
+import { MAY_MOUNT } from '../../e2e/support/mounts.ts';
 
 it.skipIf(!MAY_MOUNT)('saves a fence and survives a partial write on a full disk', () => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-identity-'));
@@ -32,8 +32,7 @@ rmSync(dir + '/ballast');
 console.log(openIdentity(dir, 'n1').incarnation === identity.incarnation ? 'same' : 'another');
 `,
   );
-  const mount =
-    `mount -t tmpfs -o size=1m tmpfs ${directory}/disk && ` + `exec node --import tsx ${script} ${directory}/disk`;
+  const mount = `mount -t tmpfs -o size=1m tmpfs ${directory}/disk && ` + `exec node ${script} ${directory}/disk`;
   try {
     const output = execFileSync('unshare', ['-m', 'sh', '-c', `mkdir ${directory}/disk && ${mount}`], {
       encoding: 'utf8',

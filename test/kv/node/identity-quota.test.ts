@@ -1,5 +1,5 @@
 import { afterAll, expect, it, vi } from 'vitest';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const disk = vi.hoisted(() => ({ errorCode: null as string | null }));
 
@@ -18,7 +18,7 @@ vi.mock('node:fs', async (original) => {
 it('tolerates ENOSPC and EDQUOT, but not EIO, when saving peers', async () => {
   // Test files share a module cache, which may hold this module without the mock.
   vi.resetModules();
-  const { openIdentity, savePeersUnlessDiskFull } = await import('../../../src/kv/node/identity.js');
+  const { openIdentity, savePeersUnlessDiskFull } = await import('../../../src/kv/node/identity.ts');
   const directory = temporaryDirectory();
   const identity = openIdentity(directory, 'n1');
   const peers = new Map([['n2', { address: 'h2:7101', incarnation: null }]]);

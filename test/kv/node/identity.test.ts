@@ -1,10 +1,10 @@
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it } from 'vitest';
-import { hasLog, openIdentity, saveIdentity, savePeers } from '../../../src/kv/node/identity.js';
-import type { PeerAddress } from '../../../src/raft/index.js';
-import { needsPosix } from '../../support/platform.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
+import { hasLog, openIdentity, saveIdentity, savePeers } from '../../../src/kv/node/identity.ts';
+import type { PeerAddress } from '../../../src/raft/index.ts';
+import { needsPosix } from '../../support/platform.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 describe('node.json', () => {
   let directory: string;

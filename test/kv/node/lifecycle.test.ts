@@ -1,6 +1,6 @@
 import { pino } from 'pino';
 import { expect, it } from 'vitest';
-import { Lifecycle } from '../../../src/kv/node/lifecycle.js';
+import { Lifecycle } from '../../../src/kv/node/lifecycle.ts';
 
 function setup() {
   const lifecycle = new Lifecycle(pino({ level: 'silent' }));

@@ -1,6 +1,6 @@
 /** Tests which listeners check the Host header. */
 import { expect, it } from 'vitest';
-import { allowedHosts } from '../../../src/kv/node/listeners.js';
+import { allowedHosts } from '../../../src/kv/node/listeners.ts';
 
 it.each([
   ['a name that resolves to loopback', '127.0.1.1', 'kv', [], ['box', 'kv', 'n1']],

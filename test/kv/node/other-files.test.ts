@@ -2,9 +2,9 @@
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { writeSecretFile } from '../../../src/kv/config/secret-file.js';
-import { DiskReserve } from '../../../src/kv/node/disk-reserve.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
+import { writeSecretFile } from '../../../src/kv/config/secret-file.ts';
+import { DiskReserve } from '../../../src/kv/node/disk-reserve.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 it('releases only the files of the disk reserve', () => {
   const directory = temporaryDirectory();

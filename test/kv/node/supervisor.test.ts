@@ -1,8 +1,8 @@
 /** Tests which failures reopen a node, and closing in the meantime. */
 import { pino } from 'pino';
 import { expect, it, vi } from 'vitest';
-import { Supervisor } from '../../../src/kv/node/supervisor.js';
-import { systemClock } from '../../../src/kv/node/system-ports.js';
+import { Supervisor } from '../../../src/kv/node/supervisor.ts';
+import { systemClock } from '../../../src/kv/node/system-ports.ts';
 
 const clock = { ...systemClock, after: (_ms: number, run: () => void) => systemClock.after(0, run) };
 const EXHAUSTED = new Error('could not flush', { cause: new Error('IO error: 7.log: Too many open files') });

@@ -1,7 +1,7 @@
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { createNodeClock, systemClock } from '../../../src/kv/node/system-ports.js';
+import { createNodeClock, systemClock } from '../../../src/kv/node/system-ports.ts';
 
 const SIXTY_DAYS_MS = 60 * 24 * 3_600_000;
 

@@ -1,12 +1,12 @@
 /** Pins the replies of the commands that run in steps, and of COMMAND. test/e2e/redis compares them with a real Valkey. */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import type { ServeContext, Session } from '../../../src/kv/redis/commands/definition.js';
-import { SYNTAX } from '../../../src/kv/redis/commands/syntax.js';
-import { COMMANDS, findCommand } from '../../../src/kv/redis/commands/table.js';
-import { UNSUPPORTED } from '../../../src/kv/redis/commands/unsupported.js';
-import { Workspace } from '../../../src/kv/redis/keyspace/workspace.js';
-import { encodeReply, type Reply, replyOf } from '../../../src/kv/redis/protocol/reply.js';
+import type { ServeContext, Session } from '../../../src/kv/redis/commands/definition.ts';
+import { SYNTAX } from '../../../src/kv/redis/commands/syntax.ts';
+import { COMMANDS, findCommand } from '../../../src/kv/redis/commands/table.ts';
+import { UNSUPPORTED } from '../../../src/kv/redis/commands/unsupported.ts';
+import { Workspace } from '../../../src/kv/redis/keyspace/workspace.ts';
+import { encodeReply, type Reply, replyOf } from '../../../src/kv/redis/protocol/reply.ts';
 
 const WRONG_TYPE = '-WRONGTYPE Operation against a key holding the wrong kind of value';
 const NOT_INTEGER = '-ERR value is not an integer or out of range';

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { Glob } from '../../../src/kv/redis/protocol/glob.js';
+import { Glob } from '../../../src/kv/redis/protocol/glob.ts';
 
 it.each([
   { pattern: 'news.*', prefix: 'news.', complexity: 0, matching: ['news.', 'news.a'], other: ['news', 'xnews.'] },

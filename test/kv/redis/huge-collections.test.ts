@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { COLLECTION_CONTENT_TYPES, encodeItems } from '../../../src/kv/api/format/collection-codec.js';
-import { INTERRUPTED, Workspace } from '../../../src/kv/redis/keyspace/workspace.js';
+import { COLLECTION_CONTENT_TYPES, encodeItems } from '../../../src/kv/api/format/collection-codec.ts';
+import { INTERRUPTED, Workspace } from '../../../src/kv/redis/keyspace/workspace.ts';
 
 it.each([
   ['many', 'list', Array.from({ length: 260_000 }, () => '')],

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { encodeInParts, encodeReply, type Reply } from '../../../src/kv/redis/protocol/reply.js';
+import { encodeInParts, encodeReply, type Reply } from '../../../src/kv/redis/protocol/reply.ts';
 
 const LARGE = 'x'.repeat(100_000);
 

@@ -1,7 +1,7 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { encodeCommand } from '../../../src/kv/chaos/support/resp-client.js';
-import { parserLimits, type Request, RequestParser } from '../../../src/kv/redis/protocol/request-parser.js';
+import { encodeCommand } from '../../../src/kv/chaos/support/resp-client.ts';
+import { parserLimits, type Request, RequestParser } from '../../../src/kv/redis/protocol/request-parser.ts';
 
 function parse(chunks: readonly string[], requestBytes = 1_000_000): Request[] {
   const parser = new RequestParser();
@@ -17,9 +17,9 @@ function parse(chunks: readonly string[], requestBytes = 1_000_000): Request[] {
 const bytes = fc.string({ unit: fc.constantFrom('a', '\r', '\n', '$', '*', '\0', '\xff'), maxLength: 12 });
 const slices = (text: string, size: number): string[] => text.match(new RegExp(`[^]{1,${size}}`, 'g')) ?? [];
 
-it('parses binary arguments wherever the input is cut', () => {
+it('parses binary arguments wherever the input is cut', async () => {
   const commands = fc.array(fc.array(bytes, { minLength: 1 }));
-  fc.assert(
+  await fc.assert(
     fc.property(commands, fc.integer({ min: 1, max: 20 }), (sent, size) => {
       expect(parse(slices(sent.map(encodeCommand).join(''), size))).toEqual(sent);
     }),

@@ -1,21 +1,21 @@
 /** What a change to a stored value encodes again, and what it sends. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it, vi } from 'vitest';
-import { encodeItems } from '../../../src/kv/api/format/collection-codec.js';
+import { encodeItems } from '../../../src/kv/api/format/collection-codec.ts';
 import {
   type Budget,
   decodeCollection,
   encodeCollection,
   type Hash,
-} from '../../../src/kv/redis/keyspace/collection.js';
-import { KEPT_EXPIRY } from '../../../src/kv/redis/keyspace/workspace.js';
-import { spliceOf } from '../../../src/kv/redis/steps/splices.js';
+} from '../../../src/kv/redis/keyspace/collection.ts';
+import { KEPT_EXPIRY } from '../../../src/kv/redis/keyspace/workspace.ts';
+import { spliceOf } from '../../../src/kv/redis/steps/splices.ts';
 
 const BUDGET: Budget = { valueBytes: 1_000, charge() {}, progress() {} };
 
-it('finds a splice that yields the new value, and is no longer than the change', () => {
+it('finds a splice that yields the new value, and is no longer than the change', async () => {
   const text = (minLength: number) => fc.string({ unit: fc.constantFrom('a', '\xff'), minLength, maxLength: 40 });
-  fc.assert(
+  await fc.assert(
     fc.property(text(16), text(0), text(0), text(16), (head, removed, added, tail) => {
       const [old, value] = [head + removed + tail, head + added + tail];
       const stored = { value: old, bytes: old.length, contentType: 'a/b', revision: 1, expiresAtMs: null };

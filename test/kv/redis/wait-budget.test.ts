@@ -1,11 +1,11 @@
 /** A pipeline must not write a key while its earlier write with an unknown outcome may still be applied. */
 import { expect, it } from 'vitest';
-import type { KvRequest, KvService, RequestContext } from '../../../src/kv/api/index.js';
-import { UNLIMITED } from '../../../src/kv/api/limits/allowance.js';
-import { WaitBudget } from '../../../src/kv/redis/connections/wait-budget.js';
-import { errorReply } from '../../../src/kv/redis/protocol/reply.js';
-import { plainResult, type Step } from '../../../src/kv/redis/steps/step.js';
-import { Store } from '../../../src/kv/redis/steps/store.js';
+import type { KvRequest, KvService, RequestContext } from '../../../src/kv/api/index.ts';
+import { UNLIMITED } from '../../../src/kv/api/limits/allowance.ts';
+import { WaitBudget } from '../../../src/kv/redis/connections/wait-budget.ts';
+import { errorReply } from '../../../src/kv/redis/protocol/reply.ts';
+import { plainResult, type Step } from '../../../src/kv/redis/steps/step.ts';
+import { Store } from '../../../src/kv/redis/steps/store.ts';
 
 const UNKNOWN = { code: 'outcome_unknown', detail: '' } as const;
 const writeOf = (keys: number) =>

@@ -1,11 +1,11 @@
 /** Damages the tables of an open engine on the patched LevelDB. Every read must be right or report corruption. */
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished } from 'vitest';
-import { EngineCorruptError } from '../../../src/kv/storage/engine/errors.js';
-import { openLevelEngines } from '../../../src/kv/storage/engine/index.js';
-import type { EngineRange, EngineSnapshot, StateEngine } from '../../../src/raft/index.js';
-import { blocksOf, damageAtRandom, needsPatchedLevelDb, overwrite, TABLE_PARTS } from '../../support/table-damage.js';
-import { EngineSandbox, type Image, Lehmer, readImage, tablesOf, writeImage } from './engine/level-image.js';
+import { EngineCorruptError } from '../../../src/kv/storage/engine/errors.ts';
+import { openLevelEngines } from '../../../src/kv/storage/engine/index.ts';
+import type { EngineRange, EngineSnapshot, StateEngine } from '../../../src/raft/index.ts';
+import { blocksOf, damageAtRandom, needsPatchedLevelDb, overwrite, TABLE_PARTS } from '../../support/table-damage.ts';
+import { EngineSandbox, type Image, Lehmer, readImage, tablesOf, writeImage } from './engine/level-image.ts';
 
 const DAMAGES_PER_PART = 70;
 const PAGE_ROWS = 150;

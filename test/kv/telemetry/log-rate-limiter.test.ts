@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { LogRateLimiter } from '../../../src/kv/telemetry/log-rate-limiter.js';
-import type { TransportEvent } from '../../../src/raft/index.js';
+import { LogRateLimiter } from '../../../src/kv/telemetry/log-rate-limiter.ts';
+import type { TransportEvent } from '../../../src/raft/index.ts';
 
 const event = (over: Partial<TransportEvent> = {}): TransportEvent => ({
   name: 'inbound_refused',

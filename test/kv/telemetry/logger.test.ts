@@ -1,7 +1,7 @@
 /** Tests that exceptions keep their content in the log. */
 import { pino } from 'pino';
 import { expect, it } from 'vitest';
-import { ERROR_FIELDS } from '../../../src/kv/telemetry/logger.js';
+import { ERROR_FIELDS } from '../../../src/kv/telemetry/logger.ts';
 
 it.each(['err', 'error', 'cause'])('logs the message and stack of an exception in the field %s', (field) => {
   const lines: string[] = [];

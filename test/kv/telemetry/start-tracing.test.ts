@@ -1,8 +1,8 @@
 /** The `OTEL_*` variables. */
 import { pino } from 'pino';
 import { afterEach, expect, test, vi } from 'vitest';
-import { startTracing } from '../../../src/kv/telemetry/traces/start-tracing.js';
-import { startCollector } from '../../support/otlp-collector.js';
+import { startTracing } from '../../../src/kv/telemetry/traces/start-tracing.ts';
+import { startCollector } from '../../support/otlp-collector.ts';
 
 afterEach(() => vi.unstubAllEnvs());
 

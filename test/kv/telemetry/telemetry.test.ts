@@ -1,7 +1,7 @@
 import { expect, it, vi } from 'vitest';
-import { gauge } from '../../../src/kv/telemetry/metrics/metric.js';
-import { startTelemetry } from '../../../src/kv/telemetry/telemetry.js';
-import { metricsText } from '../../support/scrape.js';
+import { gauge } from '../../../src/kv/telemetry/metrics/metric.ts';
+import { startTelemetry } from '../../../src/kv/telemetry/telemetry.ts';
+import { metricsText } from '../../support/scrape.ts';
 
 it('identifies the service and node', async () => {
   const text = await metricsText(startTelemetry('n3', console));

@@ -1,5 +1,5 @@
 /** An in-memory log and applied state for one core. Writes queue until synced, and a crash loses the queue. */
-import type { ConfState, Entry, HardState, Index, Message, Ready, SnapshotMeta } from '../../../src/raft/core/index.js';
+import type { ConfState, Entry, HardState, Index, Message, Ready, SnapshotMeta } from '../../../src/raft/core/index.ts';
 
 export interface Waiting {
   readonly seq: number;

@@ -10,9 +10,9 @@ import {
   MessageType,
   RaftCore,
   term,
-} from '../../../src/raft/core/index.js';
-import { confOf } from './random-cluster.js';
-import { entry, leader, message, options } from './single-core.js';
+} from '../../../src/raft/core/index.ts';
+import { confOf } from './random-cluster.ts';
+import { entry, leader, message, options } from './single-core.ts';
 
 describe('Ready', () => {
   it('persists term and vote before granting a vote', () => {

@@ -12,8 +12,8 @@ import {
   MessageType,
   RaftCore,
   type ReplicaId,
-} from '../../../src/raft/core/index.js';
-import { FakeDisk } from './fake-disk.js';
+} from '../../../src/raft/core/index.ts';
+import { FakeDisk } from './fake-disk.ts';
 
 interface Replica {
   readonly id: ReplicaId;

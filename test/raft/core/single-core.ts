@@ -10,8 +10,8 @@ import {
   NO_ENTRIES,
   RaftCore,
   term,
-} from '../../../src/raft/core/index.js';
-import { confOf } from './random-cluster.js';
+} from '../../../src/raft/core/index.ts';
+import { confOf } from './random-cluster.ts';
 
 export const options = (more: Partial<CoreOptions> = {}): CoreOptions => ({
   id: 1,

@@ -9,7 +9,7 @@ import {
   type Message,
   MessageType,
   type RaftCore,
-} from '../../../src/raft/core/index.js';
+} from '../../../src/raft/core/index.ts';
 
 const text = new TextDecoder();
 

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
-import { Interpreter } from './interpreter.js';
+import { Interpreter } from './interpreter.ts';
 
 const directory = fileURLToPath(new URL('./testdata', import.meta.url));
 const files = readdirSync(directory)

@@ -14,9 +14,9 @@ import {
   RaftCore,
   type ReplicaId,
   type Term,
-} from '../../../src/raft/core/index.js';
-import { FakeDisk } from '../core/fake-disk.js';
-import { showConf, showEntries, showEntry, showLog, showMessage, typeName } from './format.js';
+} from '../../../src/raft/core/index.ts';
+import { FakeDisk } from '../core/fake-disk.ts';
+import { showConf, showEntries, showEntry, showLog, showMessage, typeName } from './format.ts';
 
 interface Replica {
   readonly id: ReplicaId;

@@ -5,15 +5,15 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { index, term } from '../../../src/raft/index.js';
-import type { LogFiles } from '../../../src/raft/log/index.js';
-import { NodeLogFiles } from '../../../src/raft/log/node-log-files.js';
-import { scanSegment } from '../../../src/raft/log/segments/segment-scan.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
-import { SimDisk } from '../../support/disk.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
-import { corruptOf, DrivenLog, differences, type LogImage, type LogOp } from './log-model.js';
+import { index, term } from '../../../src/raft/index.ts';
+import type { LogFiles } from '../../../src/raft/log/index.ts';
+import { NodeLogFiles } from '../../../src/raft/log/node-log-files.ts';
+import { scanSegment } from '../../../src/raft/log/segments/segment-scan.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.ts';
+import { SimDisk } from '../../support/disk.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { corruptOf, DrivenLog, differences, type LogImage, type LogOp } from './log-model.ts';
 
 export const ONE_SEGMENT = { segmentBytes: 1024 * 1024, zeroAheadBytes: 256 };
 

@@ -1,11 +1,11 @@
 /** Tests how recovery classifies corruption and attributes it to groups. */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
-import type { LogFiles } from '../../../src/raft/log/index.js';
-import { SEGMENT_HEADER_BYTES } from '../../../src/raft/log/segments/record-codec.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { hard } from '../../contract/log-storage.contract.js';
-import { SimDisk } from '../../support/disk.js';
+import type { LogFiles } from '../../../src/raft/log/index.ts';
+import { SEGMENT_HEADER_BYTES } from '../../../src/raft/log/segments/record-codec.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { hard } from '../../contract/log-storage.contract.ts';
+import { SimDisk } from '../../support/disk.ts';
 import {
   append,
   contents,
@@ -18,8 +18,8 @@ import {
   preambleBytes,
   reopened,
   written,
-} from './corruption-suite.js';
-import { corruptOf, DrivenLog, differences, groupText, type LogImage } from './log-model.js';
+} from './corruption-suite.ts';
+import { corruptOf, DrivenLog, differences, groupText, type LogImage } from './log-model.ts';
 
 describeSweeps('in memory', inMemory, 61);
 

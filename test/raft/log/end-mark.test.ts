@@ -2,14 +2,14 @@
 import { cpSync, rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { LogCorruptError } from '../../../src/raft/log/index.js';
-import { NodeLogFiles } from '../../../src/raft/log/node-log-files.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { SimDisk } from '../../support/disk.js';
-import { needsPosix } from '../../support/platform.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
-import { append, create, ONE_SEGMENT } from './corruption-suite.js';
-import { corruptOf, DrivenLog, differences } from './log-model.js';
+import { LogCorruptError } from '../../../src/raft/log/index.ts';
+import { NodeLogFiles } from '../../../src/raft/log/node-log-files.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { SimDisk } from '../../support/disk.ts';
+import { needsPosix } from '../../support/platform.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { append, create, ONE_SEGMENT } from './corruption-suite.ts';
+import { corruptOf, DrivenLog, differences } from './log-model.ts';
 
 const FIRST = '0000000001.wal';
 

@@ -1,10 +1,8 @@
 /** A child process that appends to the log in argv[2] until killed, printing each durable index. */
-import { EntryKind, index, openLogStorage, term } from '../../../src/raft/index.js';
-import { workerUrl } from './bundled-worker.js';
+import { EntryKind, index, openLogStorage, term } from '../../../src/raft/index.ts';
 
 const log = await openLogStorage({
   directory: process.argv[2]!,
-  workerUrl,
 });
 const conf = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
 const snapshot = { index: index(0), term: term(0), conf, engine: 'held' };

@@ -5,16 +5,15 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import { type LogStorage, openLogStorage } from '../../../src/raft/index.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { entry, snapshotAt } from '../../contract/log-storage.contract.js';
-import { SimDisk } from '../../support/disk.js';
-import { openInProcessLog } from '../../support/in-process-log.js';
-import { ProcessGone } from '../../support/process-gone.js';
-import { SimLog } from '../../support/sim-log.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
-import { systemClock } from '../transport/system-clock.js';
-import { workerUrl } from './bundled-worker.js';
+import { type LogStorage, openLogStorage } from '../../../src/raft/index.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { entry, snapshotAt } from '../../contract/log-storage.contract.ts';
+import { SimDisk } from '../../support/disk.ts';
+import { openInProcessLog } from '../../support/in-process-log.ts';
+import { ProcessGone } from '../../support/process-gone.ts';
+import { SimLog } from '../../support/sim-log.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { systemClock } from '../transport/system-clock.ts';
 
 const create = (log: LogStorage) => log.append({ group: 1, hardState: null, snapshot: snapshotAt(0, 0), entries: [] });
 const append = (log: LogStorage, at: number, bytes = 10) =>
@@ -201,28 +200,28 @@ describe('a log in a directory', { tags: 'slow' }, () => {
   });
 
   it('locks the directory until it is closed', async () => {
-    const log = await openLogStorage({ directory, workerUrl });
-    const second = openLogStorage({ directory, workerUrl });
+    const log = await openLogStorage({ directory });
+    const second = openLogStorage({ directory });
     await expect(second).rejects.toMatchObject({ name: 'LogLocked', message: expect.stringContaining(directory) });
     await log.close();
-    const third = await openLogStorage({ directory, workerUrl });
+    const third = await openLogStorage({ directory });
     await third.close();
   });
 
   it('recreates a corrupt lock database', async () => {
-    const log = await openLogStorage({ directory, workerUrl });
+    const log = await openLogStorage({ directory });
     await create(log);
     await log.close();
     const lock = join(directory, 'lock');
     for (const name of await readdir(lock)) await writeFile(join(lock, name), 'rotten');
-    const again = await openLogStorage({ directory, workerUrl });
+    const again = await openLogStorage({ directory });
     expect(again.recovered().size).toBe(1);
-    await expect(openLogStorage({ directory, workerUrl })).rejects.toMatchObject({ name: 'LogLocked' });
+    await expect(openLogStorage({ directory })).rejects.toMatchObject({ name: 'LogLocked' });
     await again.close();
   });
 
   it('reports a worker I/O error once and rejects all writes', async () => {
-    const log = await openLogStorage({ directory, workerUrl, segmentBytes: 8192 });
+    const log = await openLogStorage({ directory, segmentBytes: 8192 });
     const onFailure = vi.fn();
     log.onFailure(onFailure);
     await create(log);
@@ -234,40 +233,40 @@ describe('a log in a directory', { tags: 'slow' }, () => {
     await expect(append(log, 3)).rejects.toMatchObject({ code: 'EEXIST' });
     expect(onFailure).toHaveBeenCalledTimes(1);
     await log.close();
-    const again = await openLogStorage({ directory, workerUrl, segmentBytes: 8192 });
+    const again = await openLogStorage({ directory, segmentBytes: 8192 });
     expect(again.recovered().get(1)?.entries.length).toBe(1);
     await again.close();
   });
 
   it('reports corruption on open and releases the lock', async () => {
-    const log = await openLogStorage({ directory, workerUrl });
+    const log = await openLogStorage({ directory });
     await create(log);
     await log.close();
     const [segment] = (await readdir(directory)).filter((name) => name.endsWith('.wal'));
     await writeFile(join(directory, '0000000002.wal'), '');
     await writeFile(join(directory, segment!), Buffer.alloc(4096));
-    const broken = openLogStorage({ directory, workerUrl });
+    const broken = openLogStorage({ directory });
     await expect(broken).rejects.toMatchObject({ name: 'LogCorrupt', message: expect.stringContaining(directory) });
     await Promise.all((await readdir(directory)).filter((n) => n.endsWith('.wal')).map((n) => rm(join(directory, n))));
-    const fresh = await openLogStorage({ directory, workerUrl });
+    const fresh = await openLogStorage({ directory });
     expect(fresh.recovered().size).toBe(0);
     await fresh.close();
   });
 
   it('keeps acknowledged writes and releases the lock after kill -9', async () => {
     const script = fileURLToPath(new URL('./hold-log.mts', import.meta.url));
-    const child = spawn(process.execPath, ['--import', 'tsx', script, directory], {
+    const child = spawn(process.execPath, [script, directory], {
       stdio: ['ignore', 'pipe', 'inherit'],
     });
     let acknowledged = 0;
     for await (const line of createInterface({ input: child.stdout })) {
       acknowledged = Number(line);
       if (acknowledged === 200) {
-        await expect(openLogStorage({ directory, workerUrl })).rejects.toMatchObject({ name: 'LogLocked' });
+        await expect(openLogStorage({ directory })).rejects.toMatchObject({ name: 'LogLocked' });
         child.kill('SIGKILL');
       }
     }
-    const log = await openLogStorage({ directory, workerUrl });
+    const log = await openLogStorage({ directory });
     const entries = log.recovered().get(1)?.entries ?? [];
     expect(acknowledged).toBeGreaterThanOrEqual(200);
     expect(entries.length).toBeGreaterThanOrEqual(acknowledged);

@@ -1,9 +1,9 @@
 /** An in-memory model of the log, and a driver that runs `SegmentedLog` alongside it. */
-import type { Entry, GroupId, Index, LogWrite, RecoveredGroup, Term } from '../../../src/raft/index.js';
-import type { LogFiles } from '../../../src/raft/log/index.js';
-import { SegmentedLog } from '../../../src/raft/log/segments/segmented-log.js';
-import { type StoredGroup, toRecovered } from '../../../src/raft/log/segments/stored-group.js';
-import { WriteBatcher } from '../../../src/raft/log/write-batcher.js';
+import type { Entry, GroupId, Index, LogWrite, RecoveredGroup, Term } from '../../../src/raft/index.ts';
+import type { LogFiles } from '../../../src/raft/log/index.ts';
+import { SegmentedLog } from '../../../src/raft/log/segments/segmented-log.ts';
+import { type StoredGroup, toRecovered } from '../../../src/raft/log/segments/stored-group.ts';
+import { WriteBatcher } from '../../../src/raft/log/write-batcher.ts';
 
 export type LogOp =
   | { readonly kind: 'write'; readonly write: LogWrite }

@@ -1,12 +1,12 @@
 /** Checks the log against its model under random operations, full disks, power losses and bit flips. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { type Entry, index, type RecoveredGroup, term } from '../../../src/raft/index.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
-import { SimDisk } from '../../support/disk.js';
-import { ProcessGone } from '../../support/process-gone.js';
-import { applyOp, corruptOf, DrivenLog, differences, groupText, type LogImage, type LogOp } from './log-model.js';
+import { type Entry, index, type RecoveredGroup, term } from '../../../src/raft/index.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.ts';
+import { SimDisk } from '../../support/disk.ts';
+import { ProcessGone } from '../../support/process-gone.ts';
+import { applyOp, corruptOf, DrivenLog, differences, groupText, type LogImage, type LogOp } from './log-model.ts';
 
 const GROUPS = [0, 1, 2, 5];
 const OPTIONS = { segmentBytes: 4096, zeroAheadBytes: 512 };
@@ -131,8 +131,8 @@ function opened(disk: SimDisk): DrivenLog | null {
 const seeds = fc.integer({ min: 0, max: 2 ** 31 });
 
 describe('the log against its model', () => {
-  it('recovers a prefix with all synced writes after power losses', () => {
-    fc.assert(
+  it('recovers a prefix with all synced writes after power losses', async () => {
+    await fc.assert(
       fc.property(seeds, (seed) => {
         const random = new SeededRandom(seed);
         const disk = new SimDisk({ random: random.fork('disk'), sectorBytes: 64 });
@@ -161,9 +161,9 @@ describe('the log against its model', () => {
     );
   });
 
-  it('recovers after repeated mid-operation crashes and failed syncs', () => {
+  it('recovers after repeated mid-operation crashes and failed syncs', async () => {
     let crashes = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(seeds, (seed) => {
         const random = new SeededRandom(seed);
         const disk = new SimDisk({ random: random.fork('disk'), sectorBytes: 64 });
@@ -197,9 +197,9 @@ describe('the log against its model', () => {
     expect(crashes).toBeGreaterThan(500);
   });
 
-  it('recovers each group intact or corrupt after bit flips', () => {
+  it('recovers each group intact or corrupt after bit flips', async () => {
     let corrupt = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(seeds, (seed) => {
         const random = new SeededRandom(seed);
         const disk = new SimDisk({ random: random.fork('disk'), sectorBytes: 64 });
@@ -217,8 +217,8 @@ describe('the log against its model', () => {
     expect(corrupt).toBeGreaterThan(0);
   });
 
-  it('neither spreads nor forgets damage across restarts', () => {
-    fc.assert(
+  it('neither spreads nor forgets damage across restarts', async () => {
+    await fc.assert(
       fc.property(seeds, (seed) => {
         const random = new SeededRandom(seed);
         const disk = new SimDisk({ random: random.fork('disk'), sectorBytes: 64 });

@@ -1,18 +1,18 @@
 /** Tests the log's use of disk and memory: segment cleaning, full disks and recovery cost. */
 import { describe, expect, it, vi } from 'vitest';
-import { index, term } from '../../../src/raft/index.js';
-import { GroupTable } from '../../../src/raft/log/segments/group-table.js';
-import { BATCH_HEADER_BYTES, sealBatch, segmentName } from '../../../src/raft/log/segments/record-codec.js';
-import { encodePreamble } from '../../../src/raft/log/segments/segment-preamble.js';
-import { SegmentedLog } from '../../../src/raft/log/segments/segmented-log.js';
-import { WriteBatcher } from '../../../src/raft/log/write-batcher.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { SimDisk } from '../../support/disk.js';
-import { SimLog } from '../../support/sim-log.js';
-import { systemClock } from '../transport/system-clock.js';
-import { corruptOf, DrivenLog, differences, type LogOp } from './log-model.js';
+import { index, term } from '../../../src/raft/index.ts';
+import { GroupTable } from '../../../src/raft/log/segments/group-table.ts';
+import { BATCH_HEADER_BYTES, sealBatch, segmentName } from '../../../src/raft/log/segments/record-codec.ts';
+import { encodePreamble } from '../../../src/raft/log/segments/segment-preamble.ts';
+import { SegmentedLog } from '../../../src/raft/log/segments/segmented-log.ts';
+import { WriteBatcher } from '../../../src/raft/log/write-batcher.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.ts';
+import { SimClock, SimScheduler } from '../../support/clock.ts';
+import { SimDisk } from '../../support/disk.ts';
+import { SimLog } from '../../support/sim-log.ts';
+import { systemClock } from '../transport/system-clock.ts';
+import { corruptOf, DrivenLog, differences, type LogOp } from './log-model.ts';
 
 const SEGMENT_BYTES = 8192;
 const OPTIONS = { segmentBytes: SEGMENT_BYTES, zeroAheadBytes: 1024 };

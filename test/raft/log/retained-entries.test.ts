@@ -1,11 +1,11 @@
 /** Tests how long the log keeps compacted entries for followers, and that it never returns wrong ones. */
 import { expect, it } from 'vitest';
-import { index, term } from '../../../src/raft/index.js';
-import { entriesOf } from '../../../src/raft/log/segments/stored-group.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { entry, snapshotAt } from '../../contract/log-storage.contract.js';
-import { SimDisk } from '../../support/disk.js';
-import { DrivenLog } from './log-model.js';
+import { index, term } from '../../../src/raft/index.ts';
+import { entriesOf } from '../../../src/raft/log/segments/stored-group.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { entry, snapshotAt } from '../../contract/log-storage.contract.ts';
+import { SimDisk } from '../../support/disk.ts';
+import { DrivenLog } from './log-model.ts';
 
 const LAST = 40;
 const textOf = (group: number, at: number): string => `${group}/${at}`.padEnd(300, '.');

@@ -1,7 +1,7 @@
 /** Tests the ring buffer between the main thread and the log worker. */
 import { expect, it } from 'vitest';
-import { FrameKind, RingReader, RingWriter, SharedControl } from '../../../src/raft/log/shared-ring.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
+import { FrameKind, RingReader, RingWriter, SharedControl } from '../../../src/raft/log/shared-ring.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
 
 const CAPACITY = 256;
 

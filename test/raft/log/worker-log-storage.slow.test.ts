@@ -2,11 +2,10 @@
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { index, LogFullError, type LogStorage, openLogStorage, term } from '../../../src/raft/index.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { entry, snapshotAt } from '../../contract/log-storage.contract.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
-import { bundleWorker } from './bundled-worker.js';
+import { index, LogFullError, type LogStorage, openLogStorage, term } from '../../../src/raft/index.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { entry, snapshotAt } from '../../contract/log-storage.contract.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 describe('LogStorage disk use', () => {
   let directory: string;
@@ -22,7 +21,7 @@ describe('LogStorage disk use', () => {
   const GROUPS = 24;
   async function openFaulty(syncMs: number, capacityBytes: number): Promise<LogStorage> {
     await writeFile(join(directory, 'faults.json'), JSON.stringify({ syncMs, capacityBytes }));
-    const workerUrl = await bundleWorker('./faulty-worker.mjs');
+    const workerUrl = new URL('./faulty-worker.mjs', import.meta.url);
     return openLogStorage({ directory, segmentBytes: 64 * KIB, zeroAheadBytes: 16 * KIB, workerUrl });
   }
   const create = (group: number) => log.append({ group, hardState: null, snapshot: snapshotAt(0, 0), entries: [] });

@@ -1,6 +1,6 @@
 /** Tests that a stalled engine throttles writes instead of exhausting memory. */
 import { describe, expect, it } from 'vitest';
-import { World, type WorldNode } from './world.js';
+import { World, type WorldNode } from './world.ts';
 
 describe('a stalled engine', () => {
   const FAT = 'x'.repeat(100_000);

@@ -2,8 +2,8 @@
  * A test state machine with registers and a running checksum of all commands. Equal checksums show that two replicas
  * applied the same commands in the same order. `name=value` sets a register.
  */
-import { crc32c } from '@node-rs/crc32';
-import type { Entry, StateEngine, StateMachine, StateRows } from '../../../src/raft/index.js';
+import { crc32c } from 'node:zlib';
+import type { Entry, StateEngine, StateMachine, StateRows } from '../../../src/raft/index.ts';
 
 const CHAIN = Buffer.from([1]);
 const REGISTER = 2;

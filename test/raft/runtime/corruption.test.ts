@@ -7,12 +7,12 @@ import {
   ReplicaHost,
   type Transport,
   term,
-} from '../../../src/raft/index.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { SimEngines } from '../../support/engine/sim-engine.js';
-import { ChainMachine, chainOf, registerKey } from './chain-machine.js';
-import { GROUP, SETTINGS, World, type WorldNode } from './world.js';
+} from '../../../src/raft/index.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { SimClock, SimScheduler } from '../../support/clock.ts';
+import { SimEngines } from '../../support/engine/sim-engine.ts';
+import { ChainMachine, chainOf, registerKey } from './chain-machine.ts';
+import { GROUP, SETTINGS, World, type WorldNode } from './world.ts';
 
 const corruptState = (): Error => Object.assign(new Error('a record is corrupt'), { code: 'STATE_CORRUPT' });
 

@@ -1,6 +1,6 @@
 /** Tests the packing of entry payloads into per-group blocks. */
 import { expect, it } from 'vitest';
-import { EntryBlocks } from '../../../src/raft/runtime/entry-blocks.js';
+import { EntryBlocks } from '../../../src/raft/runtime/entry-blocks.ts';
 
 it.each([100, 300, 1_000, 10_000])('packs entries of %i bytes into blocks', (bytes) => {
   const blocks = new EntryBlocks();

@@ -1,7 +1,7 @@
 /** Tests the memory retained by log entries, with the real transport and log. */
 import { join } from 'node:path';
 import { beforeEach, expect, it, vi } from 'vitest';
-import { systemClock, systemRandom } from '../../../src/kv/node/system-ports.js';
+import { systemClock, systemRandom } from '../../../src/kv/node/system-ports.ts';
 import {
   type GroupId,
   index,
@@ -10,13 +10,12 @@ import {
   openTcpTransport,
   type Replica,
   ReplicaHost,
-} from '../../../src/raft/index.js';
-import { collectGarbage } from '../../support/collect-garbage.js';
-import { SimEngines } from '../../support/engine/sim-engine.js';
-import { temporaryDirectory } from '../../support/temporary-directory.js';
-import { workerUrl } from '../log/bundled-worker.js';
-import { ChainMachine } from './chain-machine.js';
-import { SETTINGS } from './world.js';
+} from '../../../src/raft/index.ts';
+import { collectGarbage } from '../../support/collect-garbage.ts';
+import { SimEngines } from '../../support/engine/sim-engine.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { ChainMachine } from './chain-machine.ts';
+import { SETTINGS } from './world.ts';
 
 const BUSY = { timeout: 60_000, interval: 20 };
 
@@ -34,7 +33,7 @@ async function open(self: string, engines = new SimEngines()) {
     clock: systemClock,
     random: systemRandom,
   });
-  const log = await openLogStorage({ directory: join(directory, self), workerUrl });
+  const log = await openLogStorage({ directory: join(directory, self) });
   const host = await ReplicaHost.open({
     clock: systemClock,
     random: systemRandom,

@@ -1,6 +1,6 @@
 /** Tests a host whose disk is full while its peers have space. */
 import { describe, expect, it } from 'vitest';
-import { GROUP, World } from './world.js';
+import { GROUP, World } from './world.ts';
 
 const OTHER = 8;
 

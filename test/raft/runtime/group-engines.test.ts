@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import type { StateEngines } from '../../../src/raft/index.js';
-import { GroupEngines } from '../../../src/raft/runtime/group-engines.js';
+import type { StateEngines } from '../../../src/raft/index.ts';
+import { GroupEngines } from '../../../src/raft/runtime/group-engines.ts';
 
 it('deletes leftover engines at startup, but no other directory next to them', async () => {
   const removed: string[] = [];

@@ -2,9 +2,9 @@
  * A model of one group: its intended members and the history that replicas and clients have observed. Reports any
  * observation that contradicts an earlier one.
  */
-import type { GroupId, Replica, ReplicaId } from '../../../src/raft/index.js';
-import type { MemberChange, ShardMember } from '../../../src/shardctrl/index.js';
-import type { Applied } from './chain-machine.js';
+import type { GroupId, Replica, ReplicaId } from '../../../src/raft/index.ts';
+import type { MemberChange, ShardMember } from '../../../src/shardctrl/index.ts';
+import type { Applied } from './chain-machine.ts';
 
 type Change = Pick<MemberChange, 'before' | 'target' | 'abandoned'>;
 

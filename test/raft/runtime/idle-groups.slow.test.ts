@@ -1,6 +1,6 @@
 /** Counts the work done by idle groups. CPU time is too noisy to assert here; the idle benchmark measures it. */
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { World } from './world.js';
+import { World } from './world.ts';
 
 const GROUPS = Array.from({ length: 100 }, (_, i) => i + 1);
 const MEMBERS = ['n1', 'n2', 'n3'].map((node, i) => ({ id: i + 1, node }));

@@ -1,6 +1,6 @@
 /** Tests creating and removing groups, closing a host, and engine failures. */
 import { describe, expect, it } from 'vitest';
-import { GROUP, World } from './world.js';
+import { GROUP, World } from './world.ts';
 
 const MEMBERS = ['n1', 'n2', 'n3'].map((node, i) => ({ id: i + 1, node }));
 

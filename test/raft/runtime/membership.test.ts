@@ -1,9 +1,9 @@
 /** Tests adding and removing replicas in a running group. */
 import { describe, expect, it, vi } from 'vitest';
-import { Channel, type ConfChangeStep } from '../../../src/raft/index.js';
-import { slowLink } from '../../support/transport/slow-link.js';
-import { chainOf } from './chain-machine.js';
-import { GROUP, World, type WorldNode } from './world.js';
+import { Channel, type ConfChangeStep } from '../../../src/raft/index.ts';
+import { slowLink } from '../../support/transport/slow-link.ts';
+import { chainOf } from './chain-machine.ts';
+import { GROUP, World, type WorldNode } from './world.ts';
 
 const MIB = 1024 * 1024;
 const JOINING_ID = 40;

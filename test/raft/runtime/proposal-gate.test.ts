@@ -1,7 +1,7 @@
 import { expect, it, vi } from 'vitest';
-import { ProposalGate } from '../../../src/raft/runtime/proposal-gate.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { put, SimCluster } from '../../support/sim-cluster.js';
+import { ProposalGate } from '../../../src/raft/runtime/proposal-gate.ts';
+import { SimClock, SimScheduler } from '../../support/clock.ts';
+import { put, SimCluster } from '../../support/sim-cluster.ts';
 
 /** One group has proposed `pending` entries on a node whose ticks are `lateMs` late, and on which `groups` are writing. */
 function start(lateMs: number, pending: number, groups = 4) {

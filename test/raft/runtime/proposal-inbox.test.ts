@@ -1,7 +1,7 @@
 /** Tests proposal batching and lingering. */
 import { describe, expect, it } from 'vitest';
-import { ProposalInbox } from '../../../src/raft/runtime/proposal-inbox.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
+import { ProposalInbox } from '../../../src/raft/runtime/proposal-inbox.ts';
+import { SimClock, SimScheduler } from '../../support/clock.ts';
 
 const WAITER = { applied: () => {}, rejected: () => {}, unknown: () => {} };
 

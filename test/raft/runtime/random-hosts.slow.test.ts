@@ -1,7 +1,7 @@
 /** Runs replica hosts under random faults and membership changes. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { RandomHosts } from './random-hosts.js';
+import { RandomHosts } from './random-hosts.ts';
 
 const STEPS = 200;
 /** Shrinking a seed is meaningless, so stop at the first failure. */
@@ -17,7 +17,7 @@ describe('replica hosts under random faults', () => {
       await hosts.recover();
       for (const [what, count] of Object.entries(hosts.counts)) sums.set(what, (sums.get(what) ?? 0) + count);
     };
-    await fc.assert(fc.asyncProperty(seeds, run), RUNS);
+    await fc.assert(fc.property(seeds, run), RUNS);
     const least = {
       acknowledged: 6_000,
       reads: 500,

@@ -3,17 +3,17 @@
  * (core/random-cluster.ts) and runs much faster than the full simulator (test/sim).
  */
 
-import type { Entry, RaftSettings, Replica } from '../../../src/raft/index.js';
-import { LogClosedError, LogFullError } from '../../../src/raft/log/index.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { nextMemberStep, type ShardMember } from '../../../src/shardctrl/index.js';
-import { DurableLog } from '../../support/durable-log.js';
-import type { CrashKind } from '../../support/engine/sim-engine.js';
-import { ProcessGone } from '../../support/process-gone.js';
-import { recoverAfterPowerCut } from '../../support/sim-log.js';
-import { type Applied, ChainMachine } from './chain-machine.js';
-import { GroupModel } from './group-model.js';
-import { World, type WorldNode } from './world.js';
+import type { Entry, RaftSettings, Replica } from '../../../src/raft/index.ts';
+import { LogClosedError, LogFullError } from '../../../src/raft/log/index.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { nextMemberStep, type ShardMember } from '../../../src/shardctrl/index.ts';
+import { DurableLog } from '../../support/durable-log.ts';
+import type { CrashKind } from '../../support/engine/sim-engine.ts';
+import { ProcessGone } from '../../support/process-gone.ts';
+import { recoverAfterPowerCut } from '../../support/sim-log.ts';
+import { type Applied, ChainMachine } from './chain-machine.ts';
+import { GroupModel } from './group-model.ts';
+import { World, type WorldNode } from './world.ts';
 
 const NODES = 5;
 const GROUPS = 3;

@@ -1,7 +1,7 @@
 /** Tests elections, replication and proposal outcomes on simulated replica hosts. */
 import { describe, expect, it } from 'vitest';
-import { chainOf } from './chain-machine.js';
-import { GROUP, SETTINGS, World } from './world.js';
+import { chainOf } from './chain-machine.ts';
+import { GROUP, SETTINGS, World } from './world.ts';
 
 const commands = (count: number, prefix = 'c'): string[] =>
   Array.from({ length: count }, (_, i) => `${prefix}${i}=${i}`);

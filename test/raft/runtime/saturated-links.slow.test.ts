@@ -1,8 +1,8 @@
 /** Tests fairness between groups and catch-up traffic on saturated links. */
 import { describe, expect, it } from 'vitest';
-import { Channel } from '../../../src/raft/index.js';
-import { slowLink } from '../../support/transport/slow-link.js';
-import { World } from './world.js';
+import { Channel } from '../../../src/raft/index.ts';
+import { slowLink } from '../../support/transport/slow-link.ts';
+import { World } from './world.ts';
 
 const MIB = 1024 * 1024;
 const QUIET = 100;

@@ -8,17 +8,17 @@ import {
   type Replica,
   ReplicaHost,
   type SnapshotThrottle,
-} from '../../../src/raft/index.js';
-import { decodeSnapshotFrame, type SnapshotFrame } from '../../../src/raft/runtime/snapshot/snapshot-codec.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { SimDisk } from '../../support/disk.js';
-import { SimEngines } from '../../support/engine/sim-engine.js';
-import type { SimEngineOperation } from '../../support/engine/sim-engine-handle.js';
-import { SimNetwork } from '../../support/network.js';
-import { SimLog, type SimLogOptions } from '../../support/sim-log.js';
-import { SimTransport } from '../../support/transport/sim-transport.js';
-import { ChainMachine, type ChainMachineOptions } from './chain-machine.js';
+} from '../../../src/raft/index.ts';
+import { decodeSnapshotFrame, type SnapshotFrame } from '../../../src/raft/runtime/snapshot/snapshot-codec.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { SimClock, SimScheduler } from '../../support/clock.ts';
+import { SimDisk } from '../../support/disk.ts';
+import { SimEngines } from '../../support/engine/sim-engine.ts';
+import type { SimEngineOperation } from '../../support/engine/sim-engine-handle.ts';
+import { SimNetwork } from '../../support/network.ts';
+import { SimLog, type SimLogOptions } from '../../support/sim-log.ts';
+import { SimTransport } from '../../support/transport/sim-transport.ts';
+import { ChainMachine, type ChainMachineOptions } from './chain-machine.ts';
 
 export const GROUP = 7;
 

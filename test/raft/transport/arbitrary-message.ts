@@ -1,7 +1,7 @@
 /** Messages of every shape, for property tests. */
-import fc from 'fast-check';
-import { type Entry, type EntryKind, index, type Message, MessageType, term } from '../../../src/raft/core/index.js';
-import type { GroupMessage } from '../../../src/raft/transport/index.js';
+import * as fc from 'fast-check';
+import { type Entry, type EntryKind, index, type Message, MessageType, term } from '../../../src/raft/core/index.ts';
+import type { GroupMessage } from '../../../src/raft/transport/index.ts';
 
 const whole = fc.oneof(fc.nat(1000), fc.nat(), fc.maxSafeNat());
 

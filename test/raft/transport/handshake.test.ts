@@ -1,8 +1,8 @@
 /** Tests the handshake codec and identity checks. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { Removal } from '../../../src/raft/ports.js';
-import { parseAddress } from '../../../src/raft/transport/address.js';
+import type { Removal } from '../../../src/raft/ports.ts';
+import { parseAddress } from '../../../src/raft/transport/address.ts';
 import {
   checkIdentity,
   checkTarget,
@@ -17,8 +17,8 @@ import {
   REJECTIONS,
   type Rejection,
   removalRejection,
-} from '../../../src/raft/transport/handshake.js';
-import { MalformedFrame } from '../../../src/raft/transport/malformed-frame.js';
+} from '../../../src/raft/transport/handshake.ts';
+import { MalformedFrame } from '../../../src/raft/transport/malformed-frame.ts';
 
 const SEED = 20240917;
 const name = fc.string({ unit: 'grapheme', minLength: 1, maxLength: 20 });
@@ -39,8 +39,8 @@ const response: fc.Arbitrary<HelloResponse> = fc.record({
 const identity = (clusterId: string | null, incarnation = 'i') => ({ clusterId, node: 'n1', incarnation });
 
 describe('handshake', () => {
-  it('round-trips across chunk boundaries and keeps trailing bytes', () => {
-    fc.assert(
+  it('round-trips across chunk boundaries and keeps trailing bytes', async () => {
+    await fc.assert(
       fc.property(hello, response, fc.nat(200), fc.uint8Array({ maxLength: 20 }), (h, a, cut, tail) => {
         for (const [bytes, check] of [
           [encodeHello(h), (body: Buffer) => expect(decodeHello(body)).toEqual(h)],
@@ -58,8 +58,8 @@ describe('handshake', () => {
     );
   });
 
-  it('throws only MalformedFrame on arbitrary input', () => {
-    fc.assert(
+  it('throws only MalformedFrame on arbitrary input', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), fc.boolean(), (raw, magic) => {
         const bytes = Buffer.from(magic ? [0x51, 0x52, 0x54, 0x4d, ...raw] : raw);
         for (const decode of [

@@ -1,6 +1,6 @@
 /** A child process that listens as node `n2` and prints its port. */
-import { openTcpTransport } from '../../../src/raft/transport/index.js';
-import { systemClock, systemRandom } from './system-clock.js';
+import { openTcpTransport } from '../../../src/raft/transport/index.ts';
+import { systemClock, systemRandom } from './system-clock.ts';
 
 const transport = await openTcpTransport({
   self: 'n2',

@@ -1,7 +1,7 @@
 /** Pins the bytes of every Raft message. Release 0.4.0 produced them, so a change here breaks rolling upgrades. */
 import { expect, it } from 'vitest';
-import { type Message, MessageType } from '../../../src/raft/core/index.js';
-import { decodeMessages, encodeMessages, type GroupMessage } from '../../../src/raft/transport/index.js';
+import { type Message, MessageType } from '../../../src/raft/core/index.ts';
+import { decodeMessages, encodeMessages, type GroupMessage } from '../../../src/raft/transport/index.ts';
 
 const VERSION_AND_GROUP = '01 05000000';
 const FROM_TO_TERM = '0600000000000000 0700000000000000 0300000000000000';

@@ -1,13 +1,13 @@
 /** Round-trip and fuzz tests for the Raft message codec. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { type Append, type Heartbeat, type Message, MessageType } from '../../../src/raft/core/index.js';
-import { decodeMessages, encodeMessages, type GroupMessage } from '../../../src/raft/transport/index.js';
-import { MalformedFrame } from '../../../src/raft/transport/malformed-frame.js';
-import { messageSize } from '../../../src/raft/transport/message-codec.js';
-import { entry, message as messageOf } from '../core/single-core.js';
-import { groupMessage } from './arbitrary-message.js';
+import { type Append, type Heartbeat, type Message, MessageType } from '../../../src/raft/core/index.ts';
+import { decodeMessages, encodeMessages, type GroupMessage } from '../../../src/raft/transport/index.ts';
+import { MalformedFrame } from '../../../src/raft/transport/malformed-frame.ts';
+import { messageSize } from '../../../src/raft/transport/message-codec.ts';
+import { entry, message as messageOf } from '../core/single-core.ts';
+import { groupMessage } from './arbitrary-message.ts';
 
 const SEED = 20240917;
 
@@ -21,8 +21,8 @@ const heartbeat = (more: Partial<Heartbeat> = {}): Message => messageOf(MessageT
 const append = (data: Buffer): Message => messageOf(MessageType.Append, 2, 3, { entries: [{ ...entry(1, 1), data }] });
 
 describe('message codec', () => {
-  it('round-trips in order and splits only between messages', { tags: 'slow' }, () => {
-    fc.assert(
+  it('round-trips in order and splits only between messages', { tags: 'slow' }, async () => {
+    await fc.assert(
       fc.property(fc.array(groupMessage, { maxLength: 12 }), fc.integer({ min: 1, max: 4000 }), (batch, limit) => {
         const frames = encodeMessages(batch, limit);
         expect(decodeAll(frames)).toEqual(batch);
@@ -34,8 +34,8 @@ describe('message codec', () => {
     );
   });
 
-  it('predicts the encoded size', () => {
-    fc.assert(
+  it('predicts the encoded size', async () => {
+    await fc.assert(
       fc.property(groupMessage, (one) => {
         expect(encodeMessages([one])[0]!.length).toBe(1 + messageSize(one.message));
       }),
@@ -76,8 +76,8 @@ describe('message codec', () => {
     );
   });
 
-  it('rejects a truncated message', () => {
-    fc.assert(
+  it('rejects a truncated message', async () => {
+    await fc.assert(
       fc.property(groupMessage, fc.double({ min: 0, max: 1, maxExcluded: true, noNaN: true }), (one, share) => {
         const frame = Buffer.from(encodeMessages([one])[0]!);
         const cut = Math.floor(share * frame.length);
@@ -88,7 +88,7 @@ describe('message codec', () => {
     );
   });
 
-  it('throws only MalformedFrame on arbitrary input', { tags: 'slow' }, () => {
+  it('throws only MalformedFrame on arbitrary input', { tags: 'slow' }, async () => {
     const bytes = fc.oneof(
       fc.uint8Array({ maxLength: 400 }),
       fc.uint8Array({ maxLength: 400 }).map((tail) => Uint8Array.from([1, ...tail])),
@@ -100,7 +100,7 @@ describe('message codec', () => {
           return frame;
         }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(bytes, (raw) => {
         try {
           decodeMessages(Buffer.from(raw), () => {});

@@ -1,9 +1,9 @@
 /** Raw socket peers for sending invalid input to a transport and inspecting its output. */
 import { connect, createServer, type Server, type Socket } from 'node:net';
-import type { Channel } from '../../../src/raft/index.js';
-import { encodeHello, encodeHelloResponse, HandshakeReader } from '../../../src/raft/transport/handshake.js';
-import { FrameParser, writeFragment } from '../../../src/raft/transport/wire-frame.js';
-import { until } from './tcp-world.js';
+import type { Channel } from '../../../src/raft/index.ts';
+import { encodeHello, encodeHelloResponse, HandshakeReader } from '../../../src/raft/transport/handshake.ts';
+import { FrameParser, writeFragment } from '../../../src/raft/transport/wire-frame.ts';
+import { until } from './tcp-world.ts';
 
 /** One whole frame as a single fragment. */
 export function fragment(channel: Channel, payload: Uint8Array): Buffer {
@@ -20,7 +20,7 @@ export class RawClient {
 
   constructor(port: number) {
     this.socket = connect({ host: '127.0.0.1', port });
-    this.socket.on('data', (chunk) => {
+    this.socket.on('data', (chunk: Buffer) => {
       this.received = Buffer.concat([this.received, chunk]);
     });
     this.socket.on('error', () => {});
@@ -78,7 +78,7 @@ export class RawServer {
     });
     this.#parsers.push(parser);
     let greeted = false;
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       if (greeted) {
         this.receivedBytes += chunk.length;
         parser.push(chunk);

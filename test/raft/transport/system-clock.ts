@@ -1,5 +1,5 @@
 /** Real time and randomness. Timers do not keep the test process alive. */
-import type { Clock, Random } from '../../../src/raft/index.js';
+import type { Clock, Random } from '../../../src/raft/index.ts';
 
 export const systemClock: Clock = {
   monotonicMs: () => performance.now(),

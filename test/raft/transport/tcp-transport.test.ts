@@ -4,20 +4,20 @@ import dns, { type LookupAddress } from 'node:dns';
 import { once } from 'node:events';
 import { syncBuiltinESMExports } from 'node:module';
 import { fileURLToPath } from 'node:url';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { Channel, type Transport } from '../../../src/raft/index.js';
+import { Channel, type Transport } from '../../../src/raft/index.ts';
 import {
   decodeHelloResponse,
   encodeHello,
   encodeHelloResponse,
   HandshakeReader,
-} from '../../../src/raft/transport/handshake.js';
-import { openTcpTransport, type TcpTransport, type TransportLimits } from '../../../src/raft/transport/index.js';
-import { needsLoopbackAliases } from '../../support/platform.js';
-import { fragment, RawClient, RawServer } from './raw-peer.js';
-import { systemClock, systemRandom } from './system-clock.js';
-import { TcpWorld, until } from './tcp-world.js';
+} from '../../../src/raft/transport/handshake.ts';
+import { openTcpTransport, type TcpTransport, type TransportLimits } from '../../../src/raft/transport/index.ts';
+import { needsLoopbackAliases } from '../../support/platform.ts';
+import { fragment, RawClient, RawServer } from './raw-peer.ts';
+import { systemClock, systemRandom } from './system-clock.ts';
+import { TcpWorld, until } from './tcp-world.ts';
 
 const MIB = 1024 * 1024;
 type LookedUp = (error: Error | null, addresses: LookupAddress[]) => void;
@@ -99,9 +99,9 @@ describe('TCP transport', () => {
       Buffer.from('GET / HTTP/1.1\r\nHost: x\r\n\r\n'),
       Buffer.from([0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00]),
       Buffer.concat([Buffer.from('QRTM'), Buffer.alloc(60, 0xff)]),
-      ...fc
-        .sample(fc.uint8Array({ minLength: 4, maxLength: 3000 }), { seed: 7, numRuns: 20 })
-        .map((raw) => Buffer.from(raw)),
+      ...(await fc.sample(fc.uint8Array({ minLength: 4, maxLength: 3000 }), { seed: 7, numRuns: 20 })).map((raw) =>
+        Buffer.from(raw),
+      ),
     ];
     for (const bytes of garbage) {
       const stranger = client(b);
@@ -301,7 +301,7 @@ describe('TCP transport', () => {
 
   it('reports `lost` and `gone` after kill -9 of the peer', { tags: 'slow' }, async () => {
     const script = fileURLToPath(new URL('./listening-process.ts', import.meta.url));
-    const child = spawn(process.execPath, ['--import', 'tsx', script], { stdio: ['ignore', 'pipe', 'inherit'] });
+    const child = spawn(process.execPath, [script], { stdio: ['ignore', 'pipe', 'inherit'] });
     try {
       const [port] = (await once(child.stdout, 'data')) as [Buffer];
       const a = await open('n1');

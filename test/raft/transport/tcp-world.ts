@@ -4,9 +4,9 @@ import {
   type TcpTransport,
   type TransportEvent,
   type TransportLimits,
-} from '../../../src/raft/transport/index.js';
-import type { TransportIdentity, TransportWorld } from '../../contract/transport.contract.js';
-import { systemClock, systemRandom } from './system-clock.js';
+} from '../../../src/raft/transport/index.ts';
+import type { TransportIdentity, TransportWorld } from '../../contract/transport.contract.ts';
+import { systemClock, systemRandom } from './system-clock.ts';
 
 const POLL_MS = 2;
 const TIMEOUT_MS = 20_000;

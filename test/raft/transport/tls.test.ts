@@ -3,16 +3,16 @@
 import { once } from 'node:events';
 import { connect as connectTcp } from 'node:net';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { Channel } from '../../../src/raft/index.js';
+import { Channel } from '../../../src/raft/index.ts';
 import {
   openTcpTransport,
   type TcpTransport,
   type TcpTransportOptions,
   type TransportTls,
-} from '../../../src/raft/transport/index.js';
-import { credentialsOf, newAuthority } from '../../support/certificates.js';
-import { systemClock, systemRandom } from './system-clock.js';
-import { until } from './tcp-world.js';
+} from '../../../src/raft/transport/index.ts';
+import { credentialsOf, newAuthority } from '../../support/certificates.ts';
+import { systemClock, systemRandom } from './system-clock.ts';
+import { until } from './tcp-world.ts';
 
 const [ca, otherCa] = [await newAuthority(), await newAuthority()];
 const [n1, n2] = [await credentialsOf(ca, 'n1'), await credentialsOf(ca, 'n2')];

@@ -1,11 +1,11 @@
 /** Tests frame fragmentation and reassembly, and the order of the send queue. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { Channel } from '../../../src/raft/index.js';
-import { MalformedFrame } from '../../../src/raft/transport/malformed-frame.js';
-import { SendQueue, SNAPSHOT_SHARE_BYTES } from '../../../src/raft/transport/send-queue.js';
-import { FRAGMENT_BYTES, FrameParser } from '../../../src/raft/transport/wire-frame.js';
-import { fragment } from './raw-peer.js';
+import { Channel } from '../../../src/raft/index.ts';
+import { MalformedFrame } from '../../../src/raft/transport/malformed-frame.ts';
+import { SendQueue, SNAPSHOT_SHARE_BYTES } from '../../../src/raft/transport/send-queue.ts';
+import { FRAGMENT_BYTES, FrameParser } from '../../../src/raft/transport/wire-frame.ts';
+import { fragment } from './raw-peer.ts';
 
 const SEED = 20240917;
 const LIMITS = { raftBytes: 1 << 26, rpcBytes: 1 << 26, snapshotBytes: 1 << 26 };
@@ -38,8 +38,8 @@ const sizes = fc.oneof(fc.nat(300), fc.constantFrom(0, 65_523, 65_524, 65_525, 1
 const channel = fc.constantFrom<Channel>(0, 1, 2);
 
 describe('frames on the wire', () => {
-  it('are reassembled in channel order for any chunking', () => {
-    fc.assert(
+  it('are reassembled in channel order for any chunking', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.tuple(channel, sizes), { maxLength: 12 }),
         fc.array(fc.integer({ min: 1, max: 90_000 }), { minLength: 1 }),
@@ -87,14 +87,14 @@ describe('frames on the wire', () => {
     expect(parse([chunk])[0]!.frame.buffer).toBe(chunk.buffer);
   });
 
-  it('throw only MalformedFrame on arbitrary input', () => {
+  it('throw only MalformedFrame on arbitrary input', async () => {
     const valid = Buffer.concat([fragment(0, Buffer.alloc(40, 1)), fragment(1, Buffer.alloc(9, 2))]);
     const damaged = fc.array(fc.tuple(fc.nat(valid.length - 1), fc.nat(255)), { minLength: 1 }).map((edits) => {
       const bytes = Buffer.from(valid);
       for (const [at, value] of edits) bytes[at] = value;
       return bytes;
     });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.oneof(
           damaged,

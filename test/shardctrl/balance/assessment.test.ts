@@ -1,13 +1,13 @@
 /** Overload detection and the choice of rebalancing moves. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   MIN_BYTES,
   MIN_LOAD_PER_S,
   type SlotUsage,
   type WeightedShard,
-} from '../../../src/shardctrl/balance/assessment.js';
+} from '../../../src/shardctrl/balance/assessment.ts';
 import {
   type Assessment,
   assessBalance,
@@ -18,7 +18,7 @@ import {
   shardName,
   subtractSlots,
   unionSlots,
-} from '../../../src/shardctrl/index.js';
+} from '../../../src/shardctrl/index.ts';
 
 const LIMIT = 0.3;
 
@@ -194,8 +194,8 @@ describe('assessBalance with random loads', { tags: 'slow' }, () => {
     return { all, usage: usageOf(spread(load, 1), spread(bytes, 1024 * 1024)) };
   }
 
-  it('moves only owned slots, once each, off overloaded shards', () => {
-    fc.assert(
+  it('moves only owned slots, once each, off overloaded shards', async () => {
+    await fc.assert(
       fc.property(world, (drawn) => {
         const { all, usage } = build(drawn);
         const assessment = assessBalance(all, usage, drawn.limit);
@@ -217,8 +217,8 @@ describe('assessBalance with random loads', { tags: 'slow' }, () => {
     );
   });
 
-  it('reduces the excess and never needs a second plan', () => {
-    fc.assert(
+  it('reduces the excess and never needs a second plan', async () => {
+    await fc.assert(
       fc.property(world, (drawn) => {
         const { all, usage } = build(drawn);
         const first = assessBalance(all, usage, drawn.limit);
@@ -232,8 +232,8 @@ describe('assessBalance with random loads', { tags: 'slow' }, () => {
     );
   });
 
-  it('relieves shards to a third of the limit when all slots are small', () => {
-    fc.assert(
+  it('relieves shards to a third of the limit when all slots are small', async () => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: 2, max: 6 }),
         fc.array(fc.nat(5), { minLength: 6, maxLength: 6 }),

@@ -10,9 +10,9 @@ import {
   type LoadMeasurement,
   ShardUnavailable,
   SLOT_COUNT,
-} from '../../../src/shardctrl/index.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { executePlan, MemoryController, nodeOf } from '../support/memory-controller.js';
+} from '../../../src/shardctrl/index.ts';
+import { SimClock, SimScheduler } from '../../support/clock.ts';
+import { executePlan, MemoryController, nodeOf } from '../support/memory-controller.ts';
 
 /** Requests per second by slot. With two shards, slot 9000 belongs to s2. */
 const HOT = { 0: 40, 1: 20, 2: 10, 3: 1, 9000: 29 };

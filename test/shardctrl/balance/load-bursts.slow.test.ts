@@ -1,11 +1,11 @@
 /** The balance driver fed by a real load meter, whose rates decay slowly after a burst. */
 
 import { expect, it } from 'vitest';
-import { LoadMeter } from '../../../src/kv/reshard/load/load-meter.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { BalanceDriver, type ControllerProposalOutcome, SLOT_COUNT } from '../../../src/shardctrl/index.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { executePlan, MemoryController } from '../support/memory-controller.js';
+import { LoadMeter } from '../../../src/kv/reshard/load/load-meter.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { BalanceDriver, type ControllerProposalOutcome, SLOT_COUNT } from '../../../src/shardctrl/index.ts';
+import { SimClock, SimScheduler } from '../../support/clock.ts';
+import { executePlan, MemoryController } from '../support/memory-controller.ts';
 
 const SLOTS = [0, 6_000, 12_000].flatMap((first) => Array.from({ length: 30 }, (_, i) => first + i));
 

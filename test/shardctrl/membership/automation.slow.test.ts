@@ -5,8 +5,8 @@
  */
 
 import { expect, it } from 'vitest';
-import { findSplitSources } from '../../../src/kv/server/admin/plans/split-space.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
+import { findSplitSources } from '../../../src/kv/server/admin/plans/split-space.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
 import {
   type ControllerCommand,
   commandCheck,
@@ -16,10 +16,10 @@ import {
   nodesOf,
   pendingResizes,
   toleranceOf,
-} from '../../../src/shardctrl/index.js';
-import { REBUILD_AFTER_MS, SETTINGS } from '../support/member-helpers.js';
-import { MemberWorld } from '../support/member-world.js';
-import { MemoryController, nodeOf, receiptOf } from '../support/memory-controller.js';
+} from '../../../src/shardctrl/index.ts';
+import { REBUILD_AFTER_MS, SETTINGS } from '../support/member-helpers.ts';
+import { MemberWorld } from '../support/member-world.ts';
+import { MemoryController, nodeOf, receiptOf } from '../support/memory-controller.ts';
 
 const FIRST_SEED = Number(process.env['QUORATE_AUTOMATION_SEED'] ?? 1);
 const SEEDS = Number(process.env['QUORATE_AUTOMATION_SEEDS'] ?? 56);

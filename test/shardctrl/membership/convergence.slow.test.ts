@@ -4,11 +4,11 @@
  */
 
 import { expect, it } from 'vitest';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import type { ControllerCommand, ShardEntry } from '../../../src/shardctrl/index.js';
-import { drainedNodes, nextRepair } from '../../../src/shardctrl/membership/member-repair.js';
-import { nextRebuild, rebuildView } from '../../../src/shardctrl/membership/rebuild.js';
-import { executePlan, MemoryController, nodeOf } from '../support/memory-controller.js';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import type { ControllerCommand, ShardEntry } from '../../../src/shardctrl/index.ts';
+import { drainedNodes, nextRepair } from '../../../src/shardctrl/membership/member-repair.ts';
+import { nextRebuild, rebuildView } from '../../../src/shardctrl/membership/rebuild.ts';
+import { executePlan, MemoryController, nodeOf } from '../support/memory-controller.ts';
 
 const SEEDS_PER_TEST = 100;
 const STEPS = 25;

@@ -1,10 +1,10 @@
 /** The member driver under controller failover at every call. */
 
 import { describe, expect, it } from 'vitest';
-import { LEADER_FAILURES } from '../support/leader-failures.js';
-import { hasLeft, isInAnyGroup, lose, replace, SETTINGS, untilSettled } from '../support/member-helpers.js';
-import { type MemberCall, MemberWorld } from '../support/member-world.js';
-import type { Fault } from '../support/plan-world.js';
+import { LEADER_FAILURES } from '../support/leader-failures.ts';
+import { hasLeft, isInAnyGroup, lose, replace, SETTINGS, untilSettled } from '../support/member-helpers.ts';
+import { type MemberCall, MemberWorld } from '../support/member-world.ts';
+import type { Fault } from '../support/plan-world.ts';
 
 /** Long enough for all delayed messages to arrive. */
 const LATE_MS = 6_000;

@@ -1,9 +1,9 @@
 /** Round-robin polling keeps idle groups cheap and still finds those that differ from the map. */
 
 import { describe, expect, it } from 'vitest';
-import { groupOf } from '../../../src/shardctrl/index.js';
-import { DRIVER_DEFAULTS } from '../../../src/shardctrl/model/driver-settings.js';
-import { MemberWorld } from '../support/member-world.js';
+import { groupOf } from '../../../src/shardctrl/index.ts';
+import { DRIVER_DEFAULTS } from '../../../src/shardctrl/model/driver-settings.ts';
+import { MemberWorld } from '../support/member-world.ts';
 
 /** Includes the time the polls take. */
 const ROUND_MS = DRIVER_DEFAULTS.groupCheckIntervalMs + 300;

@@ -4,8 +4,8 @@
  */
 
 import { expect, it } from 'vitest';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { draftReshard, groupsOf, nextShardId, toleranceWarnings } from '../../../src/shardctrl/index.js';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { draftReshard, groupsOf, nextShardId, toleranceWarnings } from '../../../src/shardctrl/index.ts';
 import {
   type Drop,
   GrowingCluster,
@@ -14,7 +14,7 @@ import {
   type Survived,
   subsets,
   survivedBy,
-} from '../support/growing-cluster.js';
+} from '../support/growing-cluster.ts';
 
 const FIRST_SEED = Number(process.env['QUORATE_GROWTH_SEED'] ?? 1);
 const SEEDS = Number(process.env['QUORATE_GROWTH_SEEDS'] ?? 100);

@@ -1,8 +1,8 @@
 /** Examples of growth that must not lower the fault tolerance. `growth.slow.test.ts` tries random topologies. */
 
 import { describe, expect, it } from 'vitest';
-import { draftReshard, LEVEL_4, poorlySpread, toleranceWarnings } from '../../../src/shardctrl/index.js';
-import { GrowingCluster, type Labels } from '../support/growing-cluster.js';
+import { draftReshard, LEVEL_4, poorlySpread, toleranceWarnings } from '../../../src/shardctrl/index.ts';
+import { GrowingCluster, type Labels } from '../support/growing-cluster.ts';
 
 const hosts = (names: string): Labels[] => [...names].map((host) => ({ host }));
 /** `a1` is the first host of zone a. */

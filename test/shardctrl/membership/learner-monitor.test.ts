@@ -1,7 +1,7 @@
 /** Detection of stuck and lagging learners. */
 
 import { describe, expect, it } from 'vitest';
-import { LearnerMonitor } from '../../../src/shardctrl/membership/learner-monitor.js';
+import { LearnerMonitor } from '../../../src/shardctrl/membership/learner-monitor.ts';
 
 const TIMEOUT_MS = 10_000;
 

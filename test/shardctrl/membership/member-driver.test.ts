@@ -1,7 +1,7 @@
 /** The member driver against fake groups, in simulated time. */
 
 import { describe, expect, it } from 'vitest';
-import { groupOf, groupsOf, nextMemberStep, type ShardMember } from '../../../src/shardctrl/index.js';
+import { groupOf, groupsOf, nextMemberStep, type ShardMember } from '../../../src/shardctrl/index.ts';
 import {
   hasLeft,
   isInAnyGroup,
@@ -10,10 +10,10 @@ import {
   replace,
   SETTINGS,
   untilSettled,
-} from '../support/member-helpers.js';
-import { MemberWorld } from '../support/member-world.js';
-import { nodeOf, nodesOf } from '../support/memory-controller.js';
-import type { Fault } from '../support/plan-world.js';
+} from '../support/member-helpers.ts';
+import { MemberWorld } from '../support/member-world.ts';
+import { nodeOf, nodesOf } from '../support/memory-controller.ts';
+import type { Fault } from '../support/plan-world.ts';
 
 const HOUR_MS = 3_600_000;
 

@@ -1,9 +1,9 @@
 /** The choice of the next automatic membership change. */
 
 import { describe, expect, it } from 'vitest';
-import type { ShardMap } from '../../../src/shardctrl/index.js';
-import { drainedNodes, nextRepair } from '../../../src/shardctrl/membership/member-repair.js';
-import { mapOf } from '../support/map-of.js';
+import type { ShardMap } from '../../../src/shardctrl/index.ts';
+import { drainedNodes, nextRepair } from '../../../src/shardctrl/membership/member-repair.ts';
+import { mapOf } from '../support/map-of.ts';
 
 const repair = (map: ShardMap, more: { unreachable?: string[]; busy?: number[]; noPlanRunning?: boolean } = {}) =>
   nextRepair({

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import type { Capacity } from '../../../src/shardctrl/membership/headroom.js';
-import { ObstacleTracker } from '../../../src/shardctrl/membership/obstacles.js';
-import { rebuildView } from '../../../src/shardctrl/membership/rebuild.js';
-import { MemoryController, nodeOf } from '../support/memory-controller.js';
+import type { Capacity } from '../../../src/shardctrl/membership/headroom.ts';
+import { ObstacleTracker } from '../../../src/shardctrl/membership/obstacles.ts';
+import { rebuildView } from '../../../src/shardctrl/membership/rebuild.ts';
+import { MemoryController, nodeOf } from '../support/memory-controller.ts';
 
 it('names the paused plan that keeps a new node empty', async () => {
   const controller = await MemoryController.cluster(3, 4);

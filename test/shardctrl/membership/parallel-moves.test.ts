@@ -1,11 +1,11 @@
 /** Automatic membership changes run in parallel, within their limits and without extra moves. */
 
 import { describe, expect, it } from 'vitest';
-import { addedMembers, type DriverSettings, type MemberChange } from '../../../src/shardctrl/index.js';
-import { replicaCounts } from '../../../src/shardctrl/planner/placement.js';
-import { hasLeft, isInAnyGroup, lose } from '../support/member-helpers.js';
-import { MemberWorld } from '../support/member-world.js';
-import { nodeOf } from '../support/memory-controller.js';
+import { addedMembers, type DriverSettings, type MemberChange } from '../../../src/shardctrl/index.ts';
+import { replicaCounts } from '../../../src/shardctrl/planner/placement.ts';
+import { hasLeft, isInAnyGroup, lose } from '../support/member-helpers.ts';
+import { MemberWorld } from '../support/member-world.ts';
+import { nodeOf } from '../support/memory-controller.ts';
 
 const SEQUENTIAL = { movesMax: 1 };
 const COPY_MS = 2_000;

@@ -1,9 +1,9 @@
 /** Decisions to rebuild the replicas of down nodes. */
 
 import { describe, expect, it } from 'vitest';
-import { lostReplicas, type MemberChange, rebuildView, type ShardMap } from '../../../src/shardctrl/index.js';
-import { nextRebuild, type RebuildView } from '../../../src/shardctrl/membership/rebuild.js';
-import { mapOf } from '../support/map-of.js';
+import { lostReplicas, type MemberChange, rebuildView, type ShardMap } from '../../../src/shardctrl/index.ts';
+import { nextRebuild, type RebuildView } from '../../../src/shardctrl/membership/rebuild.ts';
+import { mapOf } from '../support/map-of.ts';
 
 const LIMIT_MS = 600_000;
 const THREE = ['n1', 'n2', 'n3'];

@@ -1,12 +1,12 @@
 /** Spreading replicas over hosts and zones, and preferred leaders over nodes. */
 
 import { describe, expect, it } from 'vitest';
-import type { ShardMap } from '../../../src/shardctrl/index.js';
-import { nextRepair } from '../../../src/shardctrl/membership/member-repair.js';
-import { nextRebuild, rebuildView } from '../../../src/shardctrl/membership/rebuild.js';
-import { nextLeaderChange } from '../../../src/shardctrl/membership/spreading.js';
-import { mapOf } from '../support/map-of.js';
-import { MemoryController, nodeOf } from '../support/memory-controller.js';
+import type { ShardMap } from '../../../src/shardctrl/index.ts';
+import { nextRepair } from '../../../src/shardctrl/membership/member-repair.ts';
+import { nextRebuild, rebuildView } from '../../../src/shardctrl/membership/rebuild.ts';
+import { nextLeaderChange } from '../../../src/shardctrl/membership/spreading.ts';
+import { mapOf } from '../support/map-of.ts';
+import { MemoryController, nodeOf } from '../support/memory-controller.ts';
 
 /** Applies automatic changes until none is due. */
 function settle(controller: MemoryController, down: readonly string[] = []): number {

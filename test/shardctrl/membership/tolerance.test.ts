@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { poorlySpread, type ShardMap, toleranceOf } from '../../../src/shardctrl/index.js';
-import { mapOf } from '../support/map-of.js';
+import { poorlySpread, type ShardMap, toleranceOf } from '../../../src/shardctrl/index.ts';
+import { mapOf } from '../support/map-of.ts';
 
 const FIVE = ['n1', 'n2', 'n3', 'n4', 'n5'];
 const THREE = FIVE.slice(0, 3);

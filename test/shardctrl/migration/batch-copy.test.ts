@@ -1,11 +1,11 @@
 /** How the driver responds to writers, against a source with a modeled backlog. */
 import { expect, it, vi } from 'vitest';
-import type { CopyRequest, CopyResponse } from '../../../src/shardctrl/index.js';
-import { type DriverOptions, LeaderScope } from '../../../src/shardctrl/leader-scope.js';
-import { BatchContext } from '../../../src/shardctrl/migration/batch-context.js';
-import { BatchCopy } from '../../../src/shardctrl/migration/batch-copy.js';
-import { CutoverLock } from '../../../src/shardctrl/migration/cutover-lock.js';
-import { MemoryController } from '../support/memory-controller.js';
+import type { CopyRequest, CopyResponse } from '../../../src/shardctrl/index.ts';
+import { type DriverOptions, LeaderScope } from '../../../src/shardctrl/leader-scope.ts';
+import { BatchContext } from '../../../src/shardctrl/migration/batch-context.ts';
+import { BatchCopy } from '../../../src/shardctrl/migration/batch-copy.ts';
+import { CutoverLock } from '../../../src/shardctrl/migration/cutover-lock.ts';
+import { MemoryController } from '../support/memory-controller.ts';
 
 interface Source {
   /** Records per second: what the throttle allows, and what the nodes can copy. */

@@ -1,7 +1,7 @@
 /** The wait for a destination that still stores rows of the slots. */
 import { expect, it } from 'vitest';
-import type { UnownedRowHolders } from '../../../src/shardctrl/index.js';
-import { PlanWorld } from '../support/plan-world.js';
+import type { UnownedRowHolders } from '../../../src/shardctrl/index.ts';
+import { PlanWorld } from '../support/plan-world.ts';
 
 /** Starts a move and checks that its export has not begun after `waitMs`. */
 async function waitingFor(holders: UnownedRowHolders, waitMs: number): Promise<PlanWorld> {

@@ -1,8 +1,8 @@
 /** Limits on concurrent batches. */
 
 import { describe, expect, it } from 'vitest';
-import { ConcurrencyLimiter } from '../../../src/shardctrl/migration/concurrency-limiter.js';
-import { MemoryController } from '../support/memory-controller.js';
+import { ConcurrencyLimiter } from '../../../src/shardctrl/migration/concurrency-limiter.ts';
+import { MemoryController } from '../support/memory-controller.ts';
 
 describe('ConcurrencyLimiter', () => {
   it('limits batches per node', async () => {

@@ -1,9 +1,9 @@
 /** The plan driver under controller failover at every call, and under random faults. */
 
 import { describe, expect, it } from 'vitest';
-import { formatSlots, type SlotRanges } from '../../../src/shardctrl/index.js';
-import { LEADER_FAILURES } from '../support/leader-failures.js';
-import { type Call, type Fault, PlanWorld } from '../support/plan-world.js';
+import { formatSlots, type SlotRanges } from '../../../src/shardctrl/index.ts';
+import { LEADER_FAILURES } from '../support/leader-failures.ts';
+import { type Call, type Fault, PlanWorld } from '../support/plan-world.ts';
 
 /** A repeatable run, replayed with a leader failure at each of its calls. */
 interface Scenario {

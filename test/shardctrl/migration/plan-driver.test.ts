@@ -11,10 +11,10 @@ import {
   SlotState,
   subtractSlots,
   unionSlots,
-} from '../../../src/shardctrl/index.js';
-import { isResumable } from '../../../src/shardctrl/model/plan.js';
-import { slotCounts } from '../support/memory-controller.js';
-import { type Fault, PlanWorld } from '../support/plan-world.js';
+} from '../../../src/shardctrl/index.ts';
+import { isResumable } from '../../../src/shardctrl/model/plan.ts';
+import { slotCounts } from '../support/memory-controller.ts';
+import { type Fault, PlanWorld } from '../support/plan-world.ts';
 
 const maxPause = (world: PlanWorld): number => Math.max(...world.plan.moves.map((move) => move.pauseMs ?? 0));
 

@@ -1,8 +1,8 @@
 /** The end of a plan: retiring shards. */
 
 import { expect, it } from 'vitest';
-import { slotCounts } from '../support/memory-controller.js';
-import { PlanWorld, shrinkWithoutConfirmation } from '../support/plan-world.js';
+import { slotCounts } from '../support/memory-controller.ts';
+import { PlanWorld, shrinkWithoutConfirmation } from '../support/plan-world.ts';
 
 it('retires the empty shards left by a cancelled plan', async () => {
   const world = await PlanWorld.make(2);

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { checkDrain } from '../../../src/shardctrl/model/drain-check.js';
+import { checkDrain } from '../../../src/shardctrl/model/drain-check.ts';
 
 const S1 = { name: 's1', members: ['n1', 'n2', 'n3'], size: 3 };
 

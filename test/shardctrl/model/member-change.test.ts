@@ -1,10 +1,10 @@
 /** The steps from a Raft configuration to the target members. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { nextConf } from '../../../src/raft/core/membership/confchange.js';
-import { type ConfState, index, term } from '../../../src/raft/index.js';
-import { type Membership, nextMemberStep, type ShardMember } from '../../../src/shardctrl/index.js';
+import { nextConf } from '../../../src/raft/core/membership/confchange.ts';
+import { type ConfState, index, term } from '../../../src/raft/index.ts';
+import { type Membership, nextMemberStep, type ShardMember } from '../../../src/shardctrl/index.ts';
 
 const member = (replica: number): ShardMember => ({ node: `n${replica}`, replica });
 const confOf = (voters: readonly number[], learners: readonly number[] = []): ConfState => {
@@ -80,9 +80,9 @@ describe('nextMemberStep', () => {
     expect(next([1, 2, 3], confOf([1, 2, 3], [9]), 1)).toMatchObject({ change: { steps: [{ op: 'remove', id: 9 }] } });
   });
 
-  it('reaches any target without dropping below the smaller voter count', () => {
+  it('reaches any target without dropping below the smaller voter count', async () => {
     const ids = (min: number) => fc.uniqueArray(fc.integer({ min: 1, max: 9 }), { minLength: min, maxLength: 5 });
-    fc.assert(
+    await fc.assert(
       fc.property(ids(1), ids(1), ids(0), (before, target, strays) => {
         const learners = strays.filter((id) => !before.includes(id));
         let conf = confOf(before, learners);

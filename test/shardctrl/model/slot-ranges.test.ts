@@ -1,6 +1,6 @@
 /** Set operations, parsing and validation of slot ranges. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   ALL_SLOTS,
@@ -20,18 +20,18 @@ import {
   slotsOf,
   subtractSlots,
   unionSlots,
-} from '../../../src/shardctrl/index.js';
+} from '../../../src/shardctrl/index.ts';
 
 /** Small numbers, so that ranges meet, touch and overlap. */
 const slotSet = fc.uniqueArray(fc.nat(60), { maxLength: 40, size: 'max' });
-const check = <A, B>(a: fc.Arbitrary<A>, b: fc.Arbitrary<B>, run: (a: A, b: B) => void): void =>
+const check = <A, B>(a: fc.Arbitrary<A>, b: fc.Arbitrary<B>, run: (a: A, b: B) => void): Promise<void> =>
   fc.assert(fc.property(a, b, run), { seed: 7, numRuns: 500 });
 const sorted = (slots: Iterable<number>): number[] => [...slots].sort((x, y) => x - y);
 const list = (slots: SlotRanges): number[] => [...eachSlot(slots)];
 
 describe('sets of slots', () => {
-  it('behave like sets of numbers', { tags: 'slow' }, () => {
-    check(slotSet, slotSet, (a, b) => {
+  it('behave like sets of numbers', { tags: 'slow' }, async () => {
+    await check(slotSet, slotSet, (a, b) => {
       const [left, right] = [slotsOf(a), slotsOf(b)];
       const inB = new Set(b);
       const results: [SlotRanges, number[]][] = [
@@ -67,8 +67,8 @@ describe('sets of slots', () => {
     }
   });
 
-  it('round-trip through text', () => {
-    check(slotSet, fc.constant(null), (a) => {
+  it('round-trip through text', async () => {
+    await check(slotSet, fc.constant(null), (a) => {
       const slots = slotsOf(a);
       expect(parseSlots(formatSlots(slots))).toEqual({ ok: true, slots });
     });

@@ -1,9 +1,9 @@
 /** Key hashing, checked against Redis Cluster. */
 
 import calculateSlot from 'cluster-key-slot';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { crc16, slotOfKey } from '../../../src/shardctrl/index.js';
+import { crc16, slotOfKey } from '../../../src/shardctrl/index.ts';
 
 const bytes = (text: string): Buffer => Buffer.from(text, 'utf8');
 
@@ -32,8 +32,8 @@ describe('slotOfKey', () => {
     }
   });
 
-  it('agrees with the Redis client library on any bytes', () => {
-    fc.assert(
+  it('agrees with the Redis client library on any bytes', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 64 }), (key) => {
         fc.pre(!Buffer.from(key).includes('{}'));
         expect(slotOfKey(key)).toBe(calculateSlot(Buffer.from(key)));

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { countSlots } from '../../../src/shardctrl/index.js';
-import { DRIVER_DEFAULTS } from '../../../src/shardctrl/model/driver-settings.js';
-import { batchSizesFor, countBatches, packBatch } from '../../../src/shardctrl/planner/batch-packing.js';
+import { countSlots } from '../../../src/shardctrl/index.ts';
+import { DRIVER_DEFAULTS } from '../../../src/shardctrl/model/driver-settings.ts';
+import { batchSizesFor, countBatches, packBatch } from '../../../src/shardctrl/planner/batch-packing.ts';
 
 const SLOTS = [[0, 8_191]] as const;
 

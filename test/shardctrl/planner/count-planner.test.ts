@@ -1,9 +1,9 @@
 /** Planning by slot count. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { ALL_SLOTS, countSlots, subtractSlots, unionSlots } from '../../../src/shardctrl/index.js';
-import { fairShares, type Holding, planByCount } from '../../../src/shardctrl/planner/count-planner.js';
+import { ALL_SLOTS, countSlots, subtractSlots, unionSlots } from '../../../src/shardctrl/index.ts';
+import { fairShares, type Holding, planByCount } from '../../../src/shardctrl/planner/count-planner.ts';
 
 const TOTAL = 16_384;
 const targets = (ids: readonly number[]) => ids.map((id) => ({ id, weight: 1 }));
@@ -36,9 +36,9 @@ describe('planByCount', () => {
     }
   });
 
-  it('MinimalTransfer: moves only what it must when growing and shrinking', { tags: 'slow' }, () => {
+  it('MinimalTransfer: moves only what it must when growing and shrinking', { tags: 'slow' }, async () => {
     const sizes = fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1, maxLength: 8 });
-    fc.assert(
+    await fc.assert(
       fc.property(sizes, fc.boolean(), (counts, oldestLeave) => {
         let now = start;
         let next = 2;
@@ -80,9 +80,9 @@ describe('planByCount', () => {
     expect(back.reduce((sum, holding) => sum + holding.slots.length, 0)).toBeLessThanOrEqual(10);
   });
 
-  it('shares by weight, each within one slot of its ideal', () => {
+  it('shares by weight, each within one slot of its ideal', async () => {
     const weights = fc.array(fc.integer({ min: 1, max: 9 }), { minLength: 1, maxLength: 12 });
-    fc.assert(
+    await fc.assert(
       fc.property(weights, (list) => {
         const wanted = list.map((weight, i) => ({ id: i + 1, weight }));
         const sum = list.reduce((a, b) => a + b, 0);

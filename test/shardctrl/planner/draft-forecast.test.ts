@@ -10,8 +10,8 @@ import {
   SPLIT_COST_DEFAULT,
   snapshotSlotStats,
   THROUGHPUT_DEFAULT,
-} from '../../../src/shardctrl/index.js';
-import { MemoryController, nodesOf, receiptOf } from '../support/memory-controller.js';
+} from '../../../src/shardctrl/index.ts';
+import { MemoryController, nodesOf, receiptOf } from '../support/memory-controller.ts';
 
 /** `rowMs` is the time that the throttle allows per key, each of which has one byte. */
 async function forecast(

@@ -1,10 +1,10 @@
 /** Placement of new shards on nodes. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { compareNodeIds, NEWEST_LEVEL, type NodeEntry, type PlacedShard } from '../../../src/shardctrl/index.js';
-import { placeShards } from '../../../src/shardctrl/planner/placement.js';
-import { nodeOf, nodesOf } from '../support/memory-controller.js';
+import { compareNodeIds, NEWEST_LEVEL, type NodeEntry, type PlacedShard } from '../../../src/shardctrl/index.ts';
+import { placeShards } from '../../../src/shardctrl/planner/placement.ts';
+import { nodeOf, nodesOf } from '../support/memory-controller.ts';
 
 function place(
   nodes: readonly NodeEntry[],
@@ -63,13 +63,13 @@ describe('placeShards', () => {
     expect(placed(nodesOf(2), 0, null).warnings).toEqual([]);
   });
 
-  it('spreads replicas and preferred leaders evenly as shards are added', { tags: 'slow' }, () => {
+  it('spreads replicas and preferred leaders evenly as shards are added', { tags: 'slow' }, async () => {
     const sizes = fc.record({
       nodes: fc.integer({ min: 2, max: 9 }),
       replicas: fc.integer({ min: 2, max: 5 }),
       steps: fc.array(fc.integer({ min: 1, max: 6 }), { minLength: 1, maxLength: 5 }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(sizes, ({ nodes: count, replicas, steps }) => {
         fc.pre(replicas <= count);
         const nodes = nodesOf(count);

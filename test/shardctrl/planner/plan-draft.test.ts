@@ -14,9 +14,9 @@ import {
   type ShardMap,
   type SlotRanges,
   snapshotSlotStats,
-} from '../../../src/shardctrl/index.js';
-import { completeMap } from '../support/map-of.js';
-import { nodesOf } from '../support/memory-controller.js';
+} from '../../../src/shardctrl/index.ts';
+import { completeMap } from '../support/map-of.ts';
+import { nodesOf } from '../support/memory-controller.ts';
 
 const shard = (id: number, slots: SlotRanges, nodes: number, weight = 1): ShardEntry => ({
   id,

@@ -11,9 +11,9 @@ import {
   snapshotSlotStats,
   THROUGHPUT_DEFAULT,
   throughputOf,
-} from '../../../src/shardctrl/index.js';
+} from '../../../src/shardctrl/index.ts';
 
-import { MemoryController, receiptOf } from '../support/memory-controller.js';
+import { MemoryController, receiptOf } from '../support/memory-controller.ts';
 
 /** Independent of the default batch size. */
 const DRIVER = { ...DRIVER_DEFAULTS, batchKeys: 1_000 };

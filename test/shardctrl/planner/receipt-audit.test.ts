@@ -14,8 +14,8 @@ import {
   type StoredReceipt,
   subtractSlots,
   ZERO_DIGEST,
-} from '../../../src/shardctrl/index.js';
-import { executePlan, MemoryController } from '../support/memory-controller.js';
+} from '../../../src/shardctrl/index.ts';
+import { executePlan, MemoryController } from '../support/memory-controller.ts';
 
 const digest = (n: number): string => n.toString(16).padStart(32, '0');
 

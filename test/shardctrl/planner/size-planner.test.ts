@@ -1,6 +1,6 @@
 /** Planning by keys or bytes. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   countSlots,
@@ -10,9 +10,9 @@ import {
   slotsOf,
   subtractSlots,
   unionSlots,
-} from '../../../src/shardctrl/index.js';
-import type { Holding } from '../../../src/shardctrl/planner/count-planner.js';
-import { planBySize } from '../../../src/shardctrl/planner/size-planner.js';
+} from '../../../src/shardctrl/index.ts';
+import type { Holding } from '../../../src/shardctrl/planner/count-planner.ts';
+import { planBySize } from '../../../src/shardctrl/planner/size-planner.ts';
 
 interface Case {
   /** Indexed by slot. */
@@ -82,8 +82,8 @@ const cases: fc.Arbitrary<Case> = fc.record({ slots, targets }).filter((one) => 
 const RUNS = { seed: 21, numRuns: 300 };
 
 describe('planBySize', () => {
-  it('brings each share within the largest slot of its ideal', { tags: 'slow' }, () => {
-    fc.assert(
+  it('brings each share within the largest slot of its ideal', { tags: 'slow' }, async () => {
+    await fc.assert(
       fc.property(cases, (one) => {
         const { after, largest } = surplusesOf(one, plan(one));
         for (const { id } of one.targets) expect(Math.abs(after.get(id)!)).toBeLessThanOrEqual(largest + EPSILON);
@@ -92,8 +92,8 @@ describe('planBySize', () => {
     );
   });
 
-  it('empties shards that are not targets', { tags: 'slow' }, () => {
-    fc.assert(
+  it('empties shards that are not targets', { tags: 'slow' }, async () => {
+    await fc.assert(
       fc.property(cases, (one) => {
         const ids = one.targets.map(({ id }) => id);
         const { owners } = surplusesOf(one, plan(one));
@@ -103,8 +103,8 @@ describe('planBySize', () => {
     );
   });
 
-  it('MinimalTransfer: moves only non-empty slots, from surplus to deficit', { tags: 'slow' }, () => {
-    fc.assert(
+  it('MinimalTransfer: moves only non-empty slots, from surplus to deficit', { tags: 'slow' }, async () => {
+    await fc.assert(
       fc.property(cases, (one) => {
         const moves = plan(one);
         const { before } = surplusesOf(one, moves);
@@ -122,8 +122,8 @@ describe('planBySize', () => {
     );
   });
 
-  it('MinimalTransfer: returning any moved slot would worsen the balance', { tags: 'slow' }, () => {
-    fc.assert(
+  it('MinimalTransfer: returning any moved slot would worsen the balance', { tags: 'slow' }, async () => {
+    await fc.assert(
       fc.property(cases, (one) => {
         const moves = plan(one);
         const { after } = surplusesOf(one, moves);
@@ -137,8 +137,8 @@ describe('planBySize', () => {
     );
   });
 
-  it('returns sorted, disjoint moves regardless of input order', { tags: 'slow' }, () => {
-    fc.assert(
+  it('returns sorted, disjoint moves regardless of input order', { tags: 'slow' }, async () => {
+    await fc.assert(
       fc.property(cases, (one) => {
         const moves = plan(one);
         const reversed = planBySize([...holdingsOf(one)].reverse(), [...one.targets].reverse(), sizeIn(one));
@@ -152,8 +152,8 @@ describe('planBySize', () => {
     );
   });
 
-  it('moves nothing if every share is within an average slot', () => {
-    fc.assert(
+  it('moves nothing if every share is within an average slot', async () => {
+    await fc.assert(
       fc.property(cases, (one) => {
         const owners = new Set(one.slots.map(([id]) => id));
         const still: Case = { ...one, targets: [...owners].map((id) => ({ id, weight: 1 })) };

@@ -9,8 +9,8 @@ import {
   type ReshardSpec,
   SLOT_COUNT,
   snapshotSlotStats,
-} from '../../../src/shardctrl/index.js';
-import { MemoryController, nodesOf as nodeEntries } from '../support/memory-controller.js';
+} from '../../../src/shardctrl/index.ts';
+import { MemoryController, nodesOf as nodeEntries } from '../support/memory-controller.ts';
 
 /** Starts from `from` shards on three nodes, to which empty nodes have been added. */
 async function draft(from: number, shards: number, spec: Partial<ReshardSpec> = {}, nodes = 3) {

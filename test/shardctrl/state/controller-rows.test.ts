@@ -1,9 +1,9 @@
 /** Checksums and digest of controller rows. */
 
 import { describe, expect, it } from 'vitest';
-import { ControllerStateMachine } from '../../../src/shardctrl/index.js';
-import { DigestedRows, RowKind, rowKey } from '../../../src/shardctrl/state/controller-rows.js';
-import { MemoryRows } from '../support/memory-controller.js';
+import { ControllerStateMachine } from '../../../src/shardctrl/index.ts';
+import { DigestedRows, RowKind, rowKey } from '../../../src/shardctrl/state/controller-rows.ts';
+import { MemoryRows } from '../support/memory-controller.ts';
 
 const KEY = rowKey(RowKind.Plan, 7);
 

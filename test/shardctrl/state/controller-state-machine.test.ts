@@ -1,11 +1,11 @@
 /** Command decoding, history, retention and queries of the controller state machine. */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { EntryKind, index, term } from '../../../src/raft/index.js';
-import { type ControllerCommand, encodeControllerCommand } from '../../../src/shardctrl/index.js';
-import { PLANS_KEPT } from '../../../src/shardctrl/model/retention.js';
-import { RowKind } from '../../../src/shardctrl/state/controller-rows.js';
+import { EntryKind, index, term } from '../../../src/raft/index.ts';
+import { type ControllerCommand, encodeControllerCommand } from '../../../src/shardctrl/index.ts';
+import { PLANS_KEPT } from '../../../src/shardctrl/model/retention.ts';
+import { RowKind } from '../../../src/shardctrl/state/controller-rows.ts';
 import {
   executePlan,
   expectSingleOwners,
@@ -13,7 +13,7 @@ import {
   nodeOf,
   receiptOf,
   startBatch,
-} from '../support/memory-controller.js';
+} from '../support/memory-controller.ts';
 
 describe('ControllerStateMachine', () => {
   it('HistoricalQueries: returns the map of every old epoch, also after reopening', { tags: 'slow' }, async () => {
@@ -66,7 +66,7 @@ describe('ControllerStateMachine', () => {
       const result = controller.applyBytes(data);
       expect(result, data.toString()).toMatchObject({ kind: 'malformed', detail: expect.stringMatching(/./) });
     }
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 50 }), (data) => controller.applyBytes(data).kind === 'malformed'),
       { seed: 2 },
     );

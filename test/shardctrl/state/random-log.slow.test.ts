@@ -1,10 +1,10 @@
 /** Determinism of the controller state machine under random commands. */
 
 import { describe, expect, it } from 'vitest';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { addDigests, type ControllerCommand, type ControllerResult } from '../../../src/shardctrl/index.js';
-import { expectSingleOwners, MemoryController } from '../support/memory-controller.js';
-import { RandomCommands } from '../support/random-commands.js';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { addDigests, type ControllerCommand, type ControllerResult } from '../../../src/shardctrl/index.ts';
+import { expectSingleOwners, MemoryController } from '../support/memory-controller.ts';
+import { RandomCommands } from '../support/random-commands.ts';
 
 const SEEDS = 8;
 const STEPS = 400;

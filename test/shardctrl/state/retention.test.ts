@@ -1,8 +1,8 @@
 /** Pruning of old epochs and plan summaries. */
 import { expect, it } from 'vitest';
-import { ReceiptAudit } from '../../../src/shardctrl/index.js';
-import { EPOCHS_KEPT, PLAN_EPOCHS_KEPT_MS, PLAN_SUMMARIES_KEPT } from '../../../src/shardctrl/model/retention.js';
-import { executePlan, MemoryController, nodeOf, receiptOf, startBatch } from '../support/memory-controller.js';
+import { ReceiptAudit } from '../../../src/shardctrl/index.ts';
+import { EPOCHS_KEPT, PLAN_EPOCHS_KEPT_MS, PLAN_SUMMARIES_KEPT } from '../../../src/shardctrl/model/retention.ts';
+import { executePlan, MemoryController, nodeOf, receiptOf, startBatch } from '../support/memory-controller.ts';
 
 function addEpochs(controller: MemoryController, count: number): void {
   for (let i = 0; i < count; i++) {

@@ -3,7 +3,7 @@
  * most one shard serves each slot and that it has every acknowledged write.
  */
 
-import type { GroupId } from '../../../src/raft/index.js';
+import type { GroupId } from '../../../src/raft/index.ts';
 import {
   containsSlot,
   eachSlot,
@@ -14,7 +14,7 @@ import {
   type SlotResponse,
   SlotState,
   type SlotTotals,
-} from '../../../src/shardctrl/index.js';
+} from '../../../src/shardctrl/index.ts';
 
 interface FakeRecord {
   readonly revision: number;

@@ -3,11 +3,11 @@
  * before its change began. Tolerance is found by brute force, which shares no code with placement.
  */
 
-import type { ConfState } from '../../../src/raft/index.js';
-import { groupsOf, NEWEST_LEVEL, type ShardMap } from '../../../src/shardctrl/index.js';
-import { SETTINGS } from './member-helpers.js';
-import { MemberWorld } from './member-world.js';
-import { MemoryController, nodeOf, receiptOf } from './memory-controller.js';
+import type { ConfState } from '../../../src/raft/index.ts';
+import { groupsOf, NEWEST_LEVEL, type ShardMap } from '../../../src/shardctrl/index.ts';
+import { SETTINGS } from './member-helpers.ts';
+import { MemberWorld } from './member-world.ts';
+import { MemoryController, nodeOf, receiptOf } from './memory-controller.ts';
 
 export type Labels = Readonly<Record<string, string>>;
 

@@ -1,7 +1,7 @@
 /** Ways in which the controller leader can fail during a driver's call. */
 
-import type { SimScheduler } from '../../support/clock.js';
-import type { Fault } from './plan-world.js';
+import type { SimScheduler } from '../../support/clock.ts';
+import type { Fault } from './plan-world.ts';
 
 interface World {
   readonly scheduler: SimScheduler;

@@ -7,7 +7,7 @@ import {
   newShardEntry,
   type ShardEntry,
   type ShardMap,
-} from '../../../src/shardctrl/index.js';
+} from '../../../src/shardctrl/index.ts';
 
 interface MapOptions {
   readonly labels?: Readonly<Record<string, Readonly<Record<string, string>>>>;

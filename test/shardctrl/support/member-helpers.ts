@@ -1,7 +1,7 @@
 /** Short timeouts and common steps for tests of the member driver. */
 
-import type { DriverSettings } from '../../../src/shardctrl/index.js';
-import type { MemberWorld } from './member-world.js';
+import type { DriverSettings } from '../../../src/shardctrl/index.ts';
+import type { MemberWorld } from './member-world.ts';
 
 export const SETTINGS: Partial<DriverSettings> = {
   repairIntervalMs: 200,

@@ -3,7 +3,7 @@
  * is just a Raft configuration. Every configuration change is checked to keep a quorum and never re-add a replica id.
  */
 
-import { nextConf } from '../../../src/raft/core/membership/confchange.js';
+import { nextConf } from '../../../src/raft/core/membership/confchange.ts';
 import {
   type ConfChange,
   type ConfState,
@@ -12,8 +12,8 @@ import {
   type NodeId,
   type ReplicaId,
   term,
-} from '../../../src/raft/index.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
+} from '../../../src/raft/index.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
 import {
   type Capacity,
   type ControllerCommand,
@@ -33,10 +33,10 @@ import {
   type ShardMember,
   type ShardPort,
   ShardUnavailable,
-} from '../../../src/shardctrl/index.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { MemoryController, nodesOf } from './memory-controller.js';
-import type { Fault } from './plan-world.js';
+} from '../../../src/shardctrl/index.ts';
+import { SimClock, SimScheduler } from '../../support/clock.ts';
+import { MemoryController, nodesOf } from './memory-controller.ts';
+import type { Fault } from './plan-world.ts';
 
 export interface MemberCall {
   /** Sequence number across all drivers, from 1. */

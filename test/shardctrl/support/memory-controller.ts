@@ -8,7 +8,7 @@ import {
   type StateEngine,
   type StateRows,
   term,
-} from '../../../src/raft/index.js';
+} from '../../../src/raft/index.ts';
 import {
   type ControllerCommand,
   type ControllerResult,
@@ -20,8 +20,8 @@ import {
   type ShardMap,
   SLOT_COUNT,
   unionSlots,
-} from '../../../src/shardctrl/index.js';
-import { TEST_LEVEL } from '../../support/test-level.js';
+} from '../../../src/shardctrl/index.ts';
+import { TEST_LEVEL } from '../../support/test-level.ts';
 
 export class MemoryRows implements StateRows {
   readonly byHex = new Map<string, Buffer>();

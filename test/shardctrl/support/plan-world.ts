@@ -1,7 +1,7 @@
 /** Runs plan drivers against an in-memory controller and fake shards, in simulated time with scripted faults. */
 
-import type { GroupId } from '../../../src/raft/index.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
+import type { GroupId } from '../../../src/raft/index.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
 import {
   type ChangeCursor,
   type ControllerCommand,
@@ -28,10 +28,10 @@ import {
   type SlotStats,
   subtractSlots,
   type UnownedRowHolders,
-} from '../../../src/shardctrl/index.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { type FakePage, FakeShards } from './fake-shards.js';
-import { expectSingleOwners, MemoryController } from './memory-controller.js';
+} from '../../../src/shardctrl/index.ts';
+import { SimClock, SimScheduler } from '../../support/clock.ts';
+import { type FakePage, FakeShards } from './fake-shards.ts';
+import { expectSingleOwners, MemoryController } from './memory-controller.ts';
 
 export interface Call {
   /** Sequence number across all drivers, from 1. */

@@ -1,6 +1,6 @@
 /** Generates random controller commands from the current state: mostly valid, some late, duplicate or invalid. */
 
-import type { SeededRandom } from '../../../src/seeded-random.js';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
 import {
   type ControllerCommand,
   countSlots,
@@ -9,9 +9,9 @@ import {
   isFinished,
   type SlotRanges,
   slotsOf,
-} from '../../../src/shardctrl/index.js';
-import { slotsToStart } from '../../../src/shardctrl/model/plan.js';
-import { type MemoryController, nodeOf, receiptOf } from './memory-controller.js';
+} from '../../../src/shardctrl/index.ts';
+import { slotsToStart } from '../../../src/shardctrl/model/plan.ts';
+import { type MemoryController, nodeOf, receiptOf } from './memory-controller.ts';
 
 const NODES = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6', 'n7', 'n8'];
 /** An id that usually matches no batch, change or shard. */

@@ -1,7 +1,7 @@
 /** Sends admin requests to the controller leader after the fault phase. */
-import type { AdminService, Result } from '../../../src/kv/node/index.js';
-import { newestLeaderOf } from '../invariants/invariant.js';
-import { RECOVERY_TIMEOUT_MS, type RunContext } from './run-context.js';
+import type { AdminService, Result } from '../../../src/kv/node/index.ts';
+import { newestLeaderOf } from '../invariants/invariant.ts';
+import { RECOVERY_TIMEOUT_MS, type RunContext } from './run-context.ts';
 
 export const TIMEOUT_MS = 5_000;
 /** The controller may have started an operation of its own, or may be changing leader. */

@@ -1,5 +1,5 @@
 /** A read-only view into all nodes of the simulated cluster, with predicates for its health. */
-import type { KvStateMachine } from '../../../src/kv/storage/store/index.js';
+import type { KvStateMachine } from '../../../src/kv/storage/store/index.ts';
 import {
   type ControllerStateMachine,
   groupOf,
@@ -8,12 +8,12 @@ import {
   type PlanState,
   rebuildsOf,
   type ShardMap,
-} from '../../../src/shardctrl/index.js';
-import type { SimNetwork } from '../../support/network.js';
-import { groupName, leaderOf, type ReplicaView } from '../invariants/invariant.js';
-import type { ReplicaWatcher } from '../invariants/replica-watcher.js';
-import { newestMap } from './newest-map.js';
-import type { SimNode } from './sim-node.js';
+} from '../../../src/shardctrl/index.ts';
+import type { SimNetwork } from '../../support/network.ts';
+import { groupName, leaderOf, type ReplicaView } from '../invariants/invariant.ts';
+import type { ReplicaWatcher } from '../invariants/replica-watcher.ts';
+import { newestMap } from './newest-map.ts';
+import type { SimNode } from './sim-node.ts';
 
 export class ClusterView {
   readonly nodes: readonly SimNode[];

@@ -1,5 +1,5 @@
 /** Checks connectivity, which lags behind healing: a dial into a partition or to a dead host must time out first. */
-import type { SimNetwork } from '../../support/network.js';
+import type { SimNetwork } from '../../support/network.ts';
 
 /** True if every one of the nodes is connected to every other. */
 export const areConnected = (network: SimNetwork, nodes: readonly string[]): boolean =>

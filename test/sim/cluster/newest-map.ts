@@ -1,7 +1,7 @@
 /** Looks up the newest shard map across all simulated nodes. */
-import type { GroupId, NodeId } from '../../../src/raft/index.js';
-import { groupOf, type ShardMap } from '../../../src/shardctrl/index.js';
-import type { SimNode } from './sim-node.js';
+import type { GroupId, NodeId } from '../../../src/raft/index.ts';
+import { groupOf, type ShardMap } from '../../../src/shardctrl/index.ts';
+import type { SimNode } from './sim-node.ts';
 
 /** Returns null if no running node has a map. */
 export function newestMap(nodes: readonly Pick<SimNode, 'node'>[]): ShardMap | null {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { openGate } from './redis-listeners.js';
+import { openGate } from './redis-listeners.ts';
 
 it('lets a simulated connection run however much real time has been spent', () => {
   const { anonymous: turns } = openGate().clients.scheduler;

@@ -1,17 +1,17 @@
 /** Serves the Redis protocol on simulated nodes. Everything behind the socket is production code. */
 import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
-import { RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import type { RedisLink } from '../../../src/kv/chaos/workloads/redis/client.js';
-import type { ClusterNode } from '../../../src/kv/node/index.js';
-import { Connection, type ConnectionServices } from '../../../src/kv/redis/connections/connection.js';
-import { ClientGate } from '../../../src/kv/server/admission/client-gate.js';
-import type { SeededRandom } from '../../../src/seeded-random.js';
-import type { SimClock, SimScheduler } from '../../support/clock.js';
-import { ProcessGone } from '../../support/process-gone.js';
-import { ROOT_TOKEN } from '../../support/sim-auth.js';
-import { sessionServices } from '../../support/sim-redis.js';
-import type { SimNode } from './sim-node.js';
+import { RespClient } from '../../../src/kv/chaos/support/resp-client.ts';
+import type { RedisLink } from '../../../src/kv/chaos/workloads/redis/client.ts';
+import type { ClusterNode } from '../../../src/kv/node/index.ts';
+import { Connection, type ConnectionServices } from '../../../src/kv/redis/connections/connection.ts';
+import { ClientGate } from '../../../src/kv/server/admission/client-gate.ts';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
+import type { SimClock, SimScheduler } from '../../support/clock.ts';
+import { ProcessGone } from '../../support/process-gone.ts';
+import { ROOT_TOKEN } from '../../support/sim-auth.ts';
+import { sessionServices } from '../../support/sim-redis.ts';
+import type { SimNode } from './sim-node.ts';
 
 /** One end of a TCP connection, with the part of `net.Socket` that both ends use. Its send buffer never fills. */
 class SimSocket extends EventEmitter {

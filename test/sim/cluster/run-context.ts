@@ -1,9 +1,9 @@
 /** The interface through which final checks and scenarios observe and advance a simulation. */
 
-import type { SeededRandom } from '../../../src/seeded-random.js';
-import type { SimScheduler } from '../../support/clock.js';
-import type { SimNetwork } from '../../support/network.js';
-import type { ClusterView } from './cluster-view.js';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
+import type { SimScheduler } from '../../support/clock.ts';
+import type { SimNetwork } from '../../support/network.ts';
+import type { ClusterView } from './cluster-view.ts';
 
 /** Time limit for anything that must complete once the faults have ended. */
 export const RECOVERY_TIMEOUT_MS = 60_000;

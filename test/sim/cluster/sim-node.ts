@@ -1,24 +1,24 @@
 /** A machine of the simulator. Adds disk and process faults, and reports any error that no fault explains. */
 
-import { DrainedWhileDownError } from '../../../src/kv/cluster/peers/decommission.js';
-import type { NodeSetup } from '../../../src/kv/node/index.js';
-import type { JournalSize } from '../../../src/kv/storage/store/index.js';
-import type { GroupId, RaftSettings } from '../../../src/raft/index.js';
-import { LogFullError } from '../../../src/raft/log/index.js';
-import type { SeededRandom } from '../../../src/seeded-random.js';
-import { SimClock, type SimScheduler } from '../../support/clock.js';
-import { type DiskCopy, SimDisk } from '../../support/disk.js';
-import { DurableLog, type PersistedState } from '../../support/durable-log.js';
-import { type CrashKind, type EnginesCopy, NO_SPACE } from '../../support/engine/sim-engine.js';
-import type { SimNetwork } from '../../support/network.js';
-import { ProcessGone } from '../../support/process-gone.js';
-import { recoverAfterPowerCut, SimLog, type SimLogOptions } from '../../support/sim-log.js';
-import { SimMachine } from '../../support/sim-machine.js';
-import { SHORT_PAUSE_MS } from '../common/constants.js';
-import type { Trace } from '../common/trace.js';
-import { CHECKED_NEW_LOGS, checkPowerCut, INITIAL_SYNCS } from '../invariants/durability/survives-power-cuts.js';
-import { checkSyncedOffset } from '../invariants/durability/synced-offset.js';
-import { checkPeerIncarnation } from '../invariants/membership/peer-incarnation.js';
+import { DrainedWhileDownError } from '../../../src/kv/cluster/peers/decommission.ts';
+import type { NodeSetup } from '../../../src/kv/node/index.ts';
+import type { JournalSize } from '../../../src/kv/storage/store/index.ts';
+import type { GroupId, RaftSettings } from '../../../src/raft/index.ts';
+import { LogFullError } from '../../../src/raft/log/index.ts';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
+import { SimClock, type SimScheduler } from '../../support/clock.ts';
+import { type DiskCopy, SimDisk } from '../../support/disk.ts';
+import { DurableLog, type PersistedState } from '../../support/durable-log.ts';
+import { type CrashKind, type EnginesCopy, NO_SPACE } from '../../support/engine/sim-engine.ts';
+import type { SimNetwork } from '../../support/network.ts';
+import { ProcessGone } from '../../support/process-gone.ts';
+import { recoverAfterPowerCut, SimLog, type SimLogOptions } from '../../support/sim-log.ts';
+import { SimMachine } from '../../support/sim-machine.ts';
+import { SHORT_PAUSE_MS } from '../common/constants.ts';
+import type { Trace } from '../common/trace.ts';
+import { CHECKED_NEW_LOGS, checkPowerCut, INITIAL_SYNCS } from '../invariants/durability/survives-power-cuts.ts';
+import { checkSyncedOffset } from '../invariants/durability/synced-offset.ts';
+import { checkPeerIncarnation } from '../invariants/membership/peer-incarnation.ts';
 
 /** From the pinning of the files until the checkpoint is open. */
 const CHECKPOINT_DELAYS_MS = [0.2, 0.2, 0.2, 5, 30, 30, 300, 5_000] as const;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { SimScheduler } from '../../support/clock.js';
-import { Trace } from './trace.js';
+import { SimScheduler } from '../../support/clock.ts';
+import { Trace } from './trace.ts';
 
 describe('Trace', () => {
   it('rejects lines that contain the checkout path', () => {

@@ -1,6 +1,6 @@
 /** The event log of a run, identical for the same seed. Keeps a digest and either the last lines or all of them. */
 import { createHash } from 'node:crypto';
-import type { SimScheduler } from '../../support/clock.js';
+import type { SimScheduler } from '../../support/clock.ts';
 
 const TAIL_LINES = 200;
 export const CHECKOUT = process.cwd();

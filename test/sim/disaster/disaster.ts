@@ -2,10 +2,10 @@
  * Destroys a majority during a reshard and cross-shard transfers, recovers, and replaces the lost nodes. It uses a
  * cluster of its own, because the other invariants hold only as long as no committed entry is lost.
  */
-import type { RecoveryView } from '../../../src/kv/api/index.js';
-import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
-import { decodeCommand, KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
+import type { RecoveryView } from '../../../src/kv/api/index.ts';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.ts';
+import { decodeCommand, KvStateMachine } from '../../../src/kv/storage/store/index.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
 import {
   countSlots,
   equalSlots,
@@ -13,11 +13,11 @@ import {
   isRecovering,
   rebuildsOf,
   SLOT_COUNT,
-} from '../../../src/shardctrl/index.js';
-import { verify } from '../../integration/verify/verify-helpers.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { beforeCall, withSpies } from '../common/spy.js';
-import { check, Ledger, shardReplicas } from './ledger.js';
+} from '../../../src/shardctrl/index.ts';
+import { verify } from '../../integration/verify/verify-helpers.ts';
+import { SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { beforeCall, withSpies } from '../common/spy.ts';
+import { check, Ledger, shardReplicas } from './ledger.ts';
 
 /** The numbers of nodes and of lost nodes. With four nodes, a shard or the controller can lose every replica. */
 const SHAPES = [

@@ -2,12 +2,12 @@
  * Transfers that each write a new debit key and a new credit key, and their checks after a recovery. The transfers of
  * a burst also add to a shared key, each to its own decimal digit, so that its value shows which of them it has.
  */
-import type { RecoveryView } from '../../../src/kv/api/index.js';
-import { type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
-import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
-import type { SeededRandom } from '../../../src/seeded-random.js';
-import { containsSlot, parseSlots, slotOfKey } from '../../../src/shardctrl/index.js';
-import type { SimCluster } from '../../support/sim-cluster.js';
+import type { RecoveryView } from '../../../src/kv/api/index.ts';
+import { type QuorateClient, QuorateError } from '../../../src/kv/client/index.ts';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.ts';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
+import { containsSlot, parseSlots, slotOfKey } from '../../../src/shardctrl/index.ts';
+import type { SimCluster } from '../../support/sim-cluster.ts';
 
 /** An increment by a power of ten, or by its negative. */
 interface Write {

@@ -3,11 +3,11 @@
  * everything at once would hide bugs that need only a few faults. See docs/design/simulator.md for an overview.
  */
 
-import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import type { NetworkFaults } from '../../support/network.js';
-import { requestedMethod } from '../../support/transport/rpc-frames.js';
-import { tornPage } from './migration/torn-pages.js';
+import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import type { NetworkFaults } from '../../support/network.ts';
+import { requestedMethod } from '../../support/transport/rpc-frames.ts';
+import { tornPage } from './migration/torn-pages.ts';
 
 export const FAULTS = [
   'kill',

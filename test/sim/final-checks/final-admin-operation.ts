@@ -3,11 +3,11 @@
  * because the next crash or map change restarts it.
  */
 
-import type { SeededRandom } from '../../../src/seeded-random.js';
-import { countSlots, formatSlots, normalizeSlots, type ShardMap, shardName } from '../../../src/shardctrl/index.js';
-import { submitAdmin, TIMEOUT_MS } from '../cluster/admin-calls.js';
-import { newestMap } from '../cluster/newest-map.js';
-import { RECOVERY_TIMEOUT_MS, type RunContext } from '../cluster/run-context.js';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
+import { countSlots, formatSlots, normalizeSlots, type ShardMap, shardName } from '../../../src/shardctrl/index.ts';
+import { submitAdmin, TIMEOUT_MS } from '../cluster/admin-calls.ts';
+import { newestMap } from '../cluster/newest-map.ts';
+import { RECOVERY_TIMEOUT_MS, type RunContext } from '../cluster/run-context.ts';
 
 const PROBABILITY = 0.3;
 /** Probability of draining two nodes in the rare clusters that are large enough. */

@@ -2,13 +2,13 @@
  * Checks that, after recovery, nodes accept writes and every replica serves stale reads locally. The last writes to
  * each shard have a TTL, and must expire on every replica without further traffic.
  */
-import type { KvOutcome } from '../../../src/kv/api/index.js';
-import type { SeededRandom } from '../../../src/seeded-random.js';
-import { containsSlot, type ShardMap, shardName, slotOfKey } from '../../../src/shardctrl/index.js';
-import type { SimScheduler } from '../../support/clock.js';
-import type { SimHttp } from '../../support/sim-http.js';
-import { hostsOf, newestMap } from '../cluster/newest-map.js';
-import type { SimNode } from '../cluster/sim-node.js';
+import type { KvOutcome } from '../../../src/kv/api/index.ts';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
+import { containsSlot, type ShardMap, shardName, slotOfKey } from '../../../src/shardctrl/index.ts';
+import type { SimScheduler } from '../../support/clock.ts';
+import type { SimHttp } from '../../support/sim-http.ts';
+import { hostsOf, newestMap } from '../cluster/newest-map.ts';
+import type { SimNode } from '../cluster/sim-node.ts';
 
 export interface FinalRequestsOptions {
   readonly scheduler: SimScheduler;

@@ -2,10 +2,10 @@
  * Runs the product's own verification of replicas and plan receipts. It must reach every undamaged replica and report
  * differences only on deliberately corrupted disks.
  */
-import type { VerifyDifference, VerifyRequest, VerifyView } from '../../../src/kv/api/index.js';
-import { type ShardMap, shardName } from '../../../src/shardctrl/index.js';
-import { hostsOf, newestMap } from '../cluster/newest-map.js';
-import type { SimNode } from '../cluster/sim-node.js';
+import type { VerifyDifference, VerifyRequest, VerifyView } from '../../../src/kv/api/index.ts';
+import { type ShardMap, shardName } from '../../../src/shardctrl/index.ts';
+import { hostsOf, newestMap } from '../cluster/newest-map.ts';
+import type { SimNode } from '../cluster/sim-node.ts';
 
 export interface FinalVerificationOptions {
   /** The node that receives the request. */

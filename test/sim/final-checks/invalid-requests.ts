@@ -1,9 +1,9 @@
 /** Checks that admin requests that are impossible, or would leave data on a single disk, are rejected. */
-import type { AdminService, Result } from '../../../src/kv/node/index.js';
-import { type ShardMap, shardName } from '../../../src/shardctrl/index.js';
-import { callAdmin, TIMEOUT_MS } from '../cluster/admin-calls.js';
-import { newestMap } from '../cluster/newest-map.js';
-import type { RunContext } from '../cluster/run-context.js';
+import type { AdminService, Result } from '../../../src/kv/node/index.ts';
+import { type ShardMap, shardName } from '../../../src/shardctrl/index.ts';
+import { callAdmin, TIMEOUT_MS } from '../cluster/admin-calls.ts';
+import { newestMap } from '../cluster/newest-map.ts';
+import type { RunContext } from '../cluster/run-context.ts';
 
 type Requests = Readonly<Record<string, (admin: AdminService) => Promise<Result<unknown>>>>;
 

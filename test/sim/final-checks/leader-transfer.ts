@@ -1,13 +1,13 @@
 /** Checks that, without faults, leadership transfers and graceful stops do not wait for an election timeout. */
-import { MessageType } from '../../../src/raft/core/index.js';
-import type { Message } from '../../../src/raft/index.js';
-import type { SimNetwork } from '../../support/network.js';
-import { dropMessages } from '../../support/transport/raft-frames.js';
-import type { ClusterView } from '../cluster/cluster-view.js';
-import { areConnected } from '../cluster/connections.js';
-import { RECOVERY_TIMEOUT_MS, type RunContext } from '../cluster/run-context.js';
-import type { SimNode } from '../cluster/sim-node.js';
-import { groupName, type ReplicaView } from '../invariants/invariant.js';
+import { MessageType } from '../../../src/raft/core/index.ts';
+import type { Message } from '../../../src/raft/index.ts';
+import type { SimNetwork } from '../../support/network.ts';
+import { dropMessages } from '../../support/transport/raft-frames.ts';
+import type { ClusterView } from '../cluster/cluster-view.ts';
+import { areConnected } from '../cluster/connections.ts';
+import { RECOVERY_TIMEOUT_MS, type RunContext } from '../cluster/run-context.ts';
+import type { SimNode } from '../cluster/sim-node.ts';
+import { groupName, type ReplicaView } from '../invariants/invariant.ts';
 
 /** One election timeout on a slow clock. */
 const TRANSFER_TIMEOUT_MS = 1_200;

@@ -2,10 +2,10 @@
  * In some runs, keeps a node stopped until it is declared down, twice, and adds shards during the second outage.
  * Outages in the fault phase are rarely long enough to affect placement.
  */
-import { submitAdmin, TIMEOUT_MS } from '../cluster/admin-calls.js';
-import { newestMap } from '../cluster/newest-map.js';
-import { RECOVERY_TIMEOUT_MS, type RunContext } from '../cluster/run-context.js';
-import type { SimNode } from '../cluster/sim-node.js';
+import { submitAdmin, TIMEOUT_MS } from '../cluster/admin-calls.ts';
+import { newestMap } from '../cluster/newest-map.ts';
+import { RECOVERY_TIMEOUT_MS, type RunContext } from '../cluster/run-context.ts';
+import type { SimNode } from '../cluster/sim-node.ts';
 
 const PROBABILITY = 0.25;
 /** A node is declared down after 10 s of silence. */

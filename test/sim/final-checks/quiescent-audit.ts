@@ -1,21 +1,21 @@
 /** Audits slot ownership, membership, logs and rows once the cluster is quiescent. */
-import { IDEMPOTENCY_TTL_MS, type KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import type { EngineRow } from '../../../src/raft/index.js';
-import { type ControllerStateMachine, groupsOf } from '../../../src/shardctrl/index.js';
-import type { SimEngine } from '../../support/engine/sim-engine-handle.js';
-import { newestMap } from '../cluster/newest-map.js';
-import { RECOVERY_TIMEOUT_MS, type RunContext } from '../cluster/run-context.js';
-import type { ImmutableMaps } from '../invariants/controller/immutable-maps.js';
-import { checkCorruptionDetected, checkLostEndDetected } from '../invariants/durability/corruption-detected.js';
-import { overdueKey } from '../invariants/expiry/expired-keys.js';
-import type { RejectionIsFinal } from '../invariants/idempotency/rejection-is-final.js';
-import { groupName, leaderOf, type ReplicaView } from '../invariants/invariant.js';
-import type { CommandChecker } from '../invariants/migration/command-checker.js';
-import { checkRows } from '../invariants/migration/row-consistency.js';
-import type { BoundedQueues } from '../invariants/replication/bounded-queues.js';
-import type { CommittedLog } from '../invariants/replication/committed-log.js';
-import { FinalVerification } from './final-verification.js';
-import { checkLeaderTransfer } from './leader-transfer.js';
+import { IDEMPOTENCY_TTL_MS, type KvStateMachine } from '../../../src/kv/storage/store/index.ts';
+import type { EngineRow } from '../../../src/raft/index.ts';
+import { type ControllerStateMachine, groupsOf } from '../../../src/shardctrl/index.ts';
+import type { SimEngine } from '../../support/engine/sim-engine-handle.ts';
+import { newestMap } from '../cluster/newest-map.ts';
+import { RECOVERY_TIMEOUT_MS, type RunContext } from '../cluster/run-context.ts';
+import type { ImmutableMaps } from '../invariants/controller/immutable-maps.ts';
+import { checkCorruptionDetected, checkLostEndDetected } from '../invariants/durability/corruption-detected.ts';
+import { overdueKey } from '../invariants/expiry/expired-keys.ts';
+import type { RejectionIsFinal } from '../invariants/idempotency/rejection-is-final.ts';
+import { groupName, leaderOf, type ReplicaView } from '../invariants/invariant.ts';
+import type { CommandChecker } from '../invariants/migration/command-checker.ts';
+import { checkRows } from '../invariants/migration/row-consistency.ts';
+import type { BoundedQueues } from '../invariants/replication/bounded-queues.ts';
+import type { CommittedLog } from '../invariants/replication/committed-log.ts';
+import { FinalVerification } from './final-verification.ts';
+import { checkLeaderTransfer } from './leader-transfer.ts';
 
 /** A shard is quiescent once its log has not grown for this long. */
 const QUIET_MS = 2_000;

@@ -2,8 +2,8 @@
  * Lets invariants observe the input and output of every Raft core. Breaking a Raft rule is much easier to detect than
  * the damage it causes, which usually needs several other faults at once.
  */
-import { type ConfState, type Message, RaftCore, type Ready } from '../../../src/raft/core/index.js';
-import { beforeCall, spyOn, withSpies } from '../common/spy.js';
+import { type ConfState, type Message, RaftCore, type Ready } from '../../../src/raft/core/index.ts';
+import { beforeCall, spyOn, withSpies } from '../common/spy.ts';
 
 /** A restarted replica has a new core. */
 export interface CoreListener {

@@ -1,15 +1,15 @@
 /** Tests the invariants that observe a Raft core's messages. */
 import { describe, expect, it } from 'vitest';
-import { EntryKind, type Message, MessageType, type RaftCore, type Ready } from '../../../src/raft/core/index.js';
-import type { CoreListener } from './core-listener.js';
-import { ElectedByQuorum } from './election/elected-by-quorum.js';
-import { ElectionRestriction } from './election/election-restriction.js';
-import { HigherTermAdopted } from './election/higher-term-adopted.js';
-import { HigherTermReported } from './election/higher-term-reported.js';
-import { PreVoteGranted } from './election/pre-vote-granted.js';
-import { RejectedCandidateRestarts } from './election/rejected-candidate-restarts.js';
-import { OneChangeAtATime } from './membership/one-change-at-a-time.js';
-import { AppendRetried } from './replication/append-retried.js';
+import { EntryKind, type Message, MessageType, type RaftCore, type Ready } from '../../../src/raft/core/index.ts';
+import type { CoreListener } from './core-listener.ts';
+import { ElectedByQuorum } from './election/elected-by-quorum.ts';
+import { ElectionRestriction } from './election/election-restriction.ts';
+import { HigherTermAdopted } from './election/higher-term-adopted.ts';
+import { HigherTermReported } from './election/higher-term-reported.ts';
+import { PreVoteGranted } from './election/pre-vote-granted.ts';
+import { RejectedCandidateRestarts } from './election/rejected-candidate-restarts.ts';
+import { OneChangeAtATime } from './membership/one-change-at-a-time.ts';
+import { AppendRetried } from './replication/append-retried.ts';
 
 type Rule = new (failed: (what: string) => void) => CoreListener;
 

@@ -1,5 +1,5 @@
 /** The interface of invariants over replica state, and helpers that they share. */
-import type { Replica } from '../../../src/raft/index.js';
+import type { Replica } from '../../../src/raft/index.ts';
 
 export interface ReplicaView {
   readonly node: string;

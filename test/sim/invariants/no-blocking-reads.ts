@@ -1,8 +1,8 @@
 /** Checks that shards apply entries and serve reads without a synchronous read from the engine. */
-import { LocalExecutor } from '../../../src/kv/cluster/executor/local-executor.js';
-import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import { SimEngine } from '../../support/engine/sim-engine-handle.js';
-import { beforeCall, type Spy, spyOn, withSpies } from '../common/spy.js';
+import { LocalExecutor } from '../../../src/kv/cluster/executor/local-executor.ts';
+import { KvStateMachine } from '../../../src/kv/storage/store/index.ts';
+import { SimEngine } from '../../support/engine/sim-engine-handle.ts';
+import { beforeCall, type Spy, spyOn, withSpies } from '../common/spy.ts';
 
 /** An append looks up its entry, whose key is not known before. See src/kv/storage/store/commands/append.ts. */
 const isLogEntry = (row: Uint8Array): boolean => /\}.*\/\d{20}$/s.test(Buffer.from(row).toString('latin1'));

@@ -3,13 +3,13 @@ import {
   idempotencyExpires,
   idempotencyFault,
   parseIdempotencyId,
-} from '../../../src/kv/api/format/idempotency-codec.js';
-import * as layout from '../../../src/kv/storage/store/format/key-layout.js';
-import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import { IdempotencyFilter } from '../../../src/kv/storage/store/state/idempotency-filter.js';
-import { SLOT_COUNT, slotOfKey } from '../../../src/shardctrl/index.js';
-import type { SimEngine } from '../../support/engine/sim-engine-handle.js';
-import { spyOn, withSpies } from '../common/spy.js';
+} from '../../../src/kv/api/format/idempotency-codec.ts';
+import * as layout from '../../../src/kv/storage/store/format/key-layout.ts';
+import { KvStateMachine } from '../../../src/kv/storage/store/index.ts';
+import { IdempotencyFilter } from '../../../src/kv/storage/store/state/idempotency-filter.ts';
+import { SLOT_COUNT, slotOfKey } from '../../../src/shardctrl/index.ts';
+import type { SimEngine } from '../../support/engine/sim-engine-handle.ts';
+import { spyOn, withSpies } from '../common/spy.ts';
 
 export class NoFalseNegatives {
   readonly #rowsOf: (machine: KvStateMachine) => Pick<SimEngine, 'first'> | undefined;

@@ -2,8 +2,8 @@
  * Detects which replicas changed in each event by comparing a few fields. Runs the invariants on those replicas, and
  * reports elections and commits to the nemesis.
  */
-import type { Replica, StateMachine } from '../../../src/raft/index.js';
-import type { Invariant, ReplicaView } from './invariant.js';
+import type { Replica, StateMachine } from '../../../src/raft/index.ts';
+import type { Invariant, ReplicaView } from './invariant.ts';
 
 class Watched implements ReplicaView {
   readonly node: string;

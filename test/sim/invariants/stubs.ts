@@ -1,5 +1,5 @@
 /** Helpers for testing an invariant against stubbed replicas. */
-import type { Invariant, ReplicaView } from './invariant.js';
+import type { Invariant, ReplicaView } from './invariant.ts';
 
 /** Presents a stub as a replica on node n1. */
 export const view = (replica: unknown, group = 1): ReplicaView => ({ node: 'n1', group, replica }) as ReplicaView;

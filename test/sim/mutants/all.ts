@@ -1,9 +1,9 @@
 /** Lists the mutants of all tables. */
-import { DIRECTED_MUTANTS } from './directed.js';
-import type { Mutant } from './mutant.js';
-import { REGRESSIONS } from './regressions.js';
-import { SHARED_COMMIT_MUTANTS } from './shared-commits.js';
-import { SIMULATED_MUTANTS } from './table.js';
+import { DIRECTED_MUTANTS } from './directed.ts';
+import type { Mutant } from './mutant.ts';
+import { REGRESSIONS } from './regressions.ts';
+import { SHARED_COMMIT_MUTANTS } from './shared-commits.ts';
+import { SIMULATED_MUTANTS } from './table.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...SIMULATED_MUTANTS,

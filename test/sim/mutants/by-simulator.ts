@@ -1,11 +1,11 @@
 /** Searches for a seed with which the simulator catches a mutant. */
 
 import type { Plugin } from 'esbuild';
-import { drawFaults } from '../faults/catalog.js';
-import { runJobs } from '../runner/pool.js';
-import type { Job } from '../runner/worker.js';
-import { FIRST_POINTS_SEED } from '../workload/restore-points.js';
-import { isCrash, mutatedFile, type SimulatedMutant } from './mutant.js';
+import { drawFaults } from '../faults/catalog.ts';
+import { runJobs } from '../runner/pool.ts';
+import type { Job } from '../runner/worker.ts';
+import { FIRST_POINTS_SEED } from '../workload/restore-points.ts';
+import { isCrash, mutatedFile, type SimulatedMutant } from './mutant.ts';
 
 /** Ends the search for seeds if a mutant names faults that are never drawn together. */
 const MAX_SEED = 100_000;

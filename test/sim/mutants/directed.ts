@@ -1,5 +1,5 @@
 /** Mutants of safety properties that too few seeds of the simulator expose. Each names a test that sets up the situation. */
-import type { TestedMutant } from './mutant.js';
+import type { TestedMutant } from './mutant.ts';
 
 export const DIRECTED_MUTANTS: readonly TestedMutant[] = [
   // Raft

@@ -1,9 +1,9 @@
 /** `npm run sim:mutants`: runs each deliberate bug. Exits with 1 unless all are caught, and 2 on a usage error. */
-import { jobShare, readFlags, whole } from '../../command-line.js';
-import { MUTANTS } from './all.js';
-import { type Failure, failingUnmutated, findFailure } from './by-simulator.js';
-import { catchByTest } from './by-test.js';
-import type { Mutant } from './mutant.js';
+import { jobShare, readFlags, whole } from '../../command-line.ts';
+import { MUTANTS } from './all.ts';
+import { type Failure, failingUnmutated, findFailure } from './by-simulator.ts';
+import { catchByTest } from './by-test.ts';
+import type { Mutant } from './mutant.ts';
 
 const flags = readFlags(
   {

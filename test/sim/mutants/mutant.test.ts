@@ -1,8 +1,8 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { MUTANTS } from './all.js';
-import { isCrash, mutate, mutatedFile, ROOT } from './mutant.js';
+import { MUTANTS } from './all.ts';
+import { isCrash, mutate, mutatedFile, ROOT } from './mutant.ts';
 
 describe('the mutants', () => {
   it('match the source', () => {

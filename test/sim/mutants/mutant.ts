@@ -1,8 +1,8 @@
 /** A mutant is a deliberate bug, applied to one source file in memory. */
 import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
-import type { Fault } from '../faults/catalog.js';
-import type { ScenarioName } from '../scenarios/all.js';
+import type { Fault } from '../faults/catalog.ts';
+import type { ScenarioName } from '../scenarios/all.ts';
 
 interface Mutation {
   readonly name: string;

@@ -1,5 +1,5 @@
 /** Bugs that the simulator has found. Few schedules reach them, so each names the test that must catch it. */
-import type { TestedMutant } from './mutant.js';
+import type { TestedMutant } from './mutant.ts';
 
 export const REGRESSIONS: readonly TestedMutant[] = [
   // Ranges in transactions

@@ -1,5 +1,5 @@
 /** One deliberate bug for each rule of shared commits (docs/design/transactions.md), with the test that must catch it. */
-import type { TestedMutant } from './mutant.js';
+import type { TestedMutant } from './mutant.ts';
 
 export const SHARED_COMMIT_MUTANTS: readonly TestedMutant[] = [
   {

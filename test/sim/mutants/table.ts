@@ -1,5 +1,5 @@
 /** Mutants of safety properties that the simulator catches within a few seeds. Rarer ones are in `directed.ts`. */
-import type { SimulatedMutant } from './mutant.js';
+import type { SimulatedMutant } from './mutant.ts';
 
 export const SIMULATED_MUTANTS: readonly SimulatedMutant[] = [
   // Upgrades

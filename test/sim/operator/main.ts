@@ -1,5 +1,5 @@
 /** `npm run sim:operator -- [SEEDS] [FIRST]`: runs many seeds of `runOperator`, and prints the failures and the coverage. */
-import { type Coverage, runOperator } from './operator.js';
+import { type Coverage, runOperator } from './operator.ts';
 
 const [seeds = 300, first = 1] = process.argv.slice(2).map(Number);
 const total: Coverage = {};

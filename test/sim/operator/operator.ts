@@ -2,9 +2,9 @@
  * Runs a random sequence of operator commands while nodes die and return, and checks that no sequence leaves the cluster
  * stuck. See "Operator commands" in docs/design/simulator.md.
  */
-import type { ClusterView, PlanView, Result } from '../../../src/kv/api/index.js';
-import type { ClusterNode } from '../../../src/kv/node/index.js';
-import { SeededRandom } from '../../../src/seeded-random.js';
+import type { ClusterView, PlanView, Result } from '../../../src/kv/api/index.ts';
+import type { ClusterNode } from '../../../src/kv/node/index.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
 import {
   hasMajority,
   isFormed,
@@ -13,10 +13,10 @@ import {
   SLOT_COUNT,
   shardName,
   undoneBy,
-} from '../../../src/shardctrl/index.js';
-import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { check } from '../disaster/ledger.js';
-import { checkNoEmptyShard, checkSameLayout } from '../invariants/controller/plan-outcome.js';
+} from '../../../src/shardctrl/index.ts';
+import { put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { check } from '../disaster/ledger.ts';
+import { checkNoEmptyShard, checkSameLayout } from '../invariants/controller/plan-outcome.ts';
 
 const STEPS = 25;
 const KEYS = 120;

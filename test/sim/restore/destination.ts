@@ -1,15 +1,15 @@
 /** A simulated cluster with a client that restores backups into it. */
 
-import type { PageRecord } from '../../../src/kv/api/format/page-codec.js';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { BackupReader, type Restorable } from '../../../src/kv/tools/backup/archive/backup-reader.js';
-import type { Manifest } from '../../../src/kv/tools/backup/archive/manifest.js';
-import { abortRestore, type RestoreOptions, restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.js';
-import { type PrefixOptions, restorePrefix } from '../../../src/kv/tools/backup/restore-prefix.js';
-import { ALL_SLOTS } from '../../../src/shardctrl/index.js';
-import { MemoryTarget } from '../../kv/tools/backup/memory-target.js';
-import { writeBackup } from '../../kv/tools/backup/sample-backup.js';
-import { SimCluster } from '../../support/sim-cluster.js';
+import type { PageRecord } from '../../../src/kv/api/format/page-codec.ts';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import { BackupReader, type Restorable } from '../../../src/kv/tools/backup/archive/backup-reader.ts';
+import type { Manifest } from '../../../src/kv/tools/backup/archive/manifest.ts';
+import { abortRestore, type RestoreOptions, restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.ts';
+import { type PrefixOptions, restorePrefix } from '../../../src/kv/tools/backup/restore-prefix.ts';
+import { ALL_SLOTS } from '../../../src/shardctrl/index.ts';
+import { MemoryTarget } from '../../kv/tools/backup/memory-target.ts';
+import { writeBackup } from '../../kv/tools/backup/sample-backup.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
 
 export const INTERRUPTED = new Error('interrupted');
 

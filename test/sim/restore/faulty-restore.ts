@@ -1,15 +1,15 @@
 /** Interrupts, aborts and repeats restores under crashes, partitions and late requests. */
 import assert from 'node:assert/strict';
-import { QuorateError } from '../../../src/kv/client/index.js';
-import type { KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import type { BackupReader } from '../../../src/kv/tools/backup/archive/backup-reader.js';
-import { BackupError } from '../../../src/kv/tools/backup/archive/target.js';
-import { abortRestore, restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.js';
-import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
-import { keyRecord, keyRecords } from '../../kv/tools/backup/sample-backup.js';
-import { handleApi } from '../../support/http-exchange.js';
-import type { SimCluster } from '../../support/sim-cluster.js';
-import { backupOf, Destination, INTERRUPTED } from './destination.js';
+import { QuorateError } from '../../../src/kv/client/index.ts';
+import type { KvStateMachine } from '../../../src/kv/storage/store/index.ts';
+import type { BackupReader } from '../../../src/kv/tools/backup/archive/backup-reader.ts';
+import { BackupError } from '../../../src/kv/tools/backup/archive/target.ts';
+import { abortRestore, restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.ts';
+import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.ts';
+import { keyRecord, keyRecords } from '../../kv/tools/backup/sample-backup.ts';
+import { handleApi } from '../../support/http-exchange.ts';
+import type { SimCluster } from '../../support/sim-cluster.ts';
+import { backupOf, Destination, INTERRUPTED } from './destination.ts';
 
 const KEYS = 200;
 const SLOTS = Array.from({ length: KEYS }, (_, i) => slotOfKey(Buffer.from(`k${i}`)));

@@ -3,14 +3,14 @@
  * without the source. `MIRROR_SEEDS=101-300` sets the seeds.
  */
 import { expect, it } from 'vitest';
-import { stagedKey } from '../../../src/kv/api/data/mirror-keys.js';
-import { ignore } from '../../../src/kv/client/abort.js';
-import { QuorateError } from '../../../src/kv/client/index.js';
-import { listCheckpoints } from '../../../src/kv/tools/mirror/checkpoint.js';
-import { promote } from '../../../src/kv/tools/mirror/destination.js';
-import { loseResponse } from '../../integration/client/tapped-client.js';
-import { ALL, createScene, type Scene } from '../../integration/transfer/mirror-scene.js';
-import { Ledger } from '../../support/ledger.js';
+import { stagedKey } from '../../../src/kv/api/data/mirror-keys.ts';
+import { ignore } from '../../../src/kv/client/abort.ts';
+import { QuorateError } from '../../../src/kv/client/index.ts';
+import { listCheckpoints } from '../../../src/kv/tools/mirror/checkpoint.ts';
+import { promote } from '../../../src/kv/tools/mirror/destination.ts';
+import { loseResponse } from '../../integration/client/tapped-client.ts';
+import { ALL, createScene, type Scene } from '../../integration/transfer/mirror-scene.ts';
+import { Ledger } from '../../support/ledger.ts';
 
 const [FIRST, LAST] = (process.env['MIRROR_SEEDS'] ?? '1-6').split('-').map(Number) as [number, number];
 const NODES = ['n1', 'n2', 'n3'];

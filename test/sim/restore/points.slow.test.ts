@@ -3,10 +3,10 @@
  * A full run costs several times as much, and draws only some of these. `POINT_SEEDS=200` sets the number of seeds.
  */
 import { expect, it } from 'vitest';
-import { QuorateError } from '../../../src/kv/client/index.js';
-import { SimCluster } from '../../support/sim-cluster.js';
-import { CommittedChanges } from '../invariants/watch/committed-changes.js';
-import { FollowedBackup } from '../workload/restore-points.js';
+import { QuorateError } from '../../../src/kv/client/index.ts';
+import { SimCluster } from '../../support/sim-cluster.ts';
+import { CommittedChanges } from '../invariants/watch/committed-changes.ts';
+import { FollowedBackup } from '../workload/restore-points.ts';
 
 const SEEDS = Array.from({ length: Number(process.env['POINT_SEEDS'] ?? 6) }, (_, i) => i + 1);
 const NODES = ['n1', 'n2', 'n3'];

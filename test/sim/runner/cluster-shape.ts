@@ -1,11 +1,11 @@
 /** Draws a seed's cluster configuration: the numbers of nodes, shards and replicas, and the Raft limits. */
 
-import type { RaftSettings } from '../../../src/raft/index.js';
-import type { SeededRandom } from '../../../src/seeded-random.js';
-import { addressOf } from '../../support/sim-machine.js';
-import type { SimNodeOptions } from '../cluster/sim-node.js';
-import { MAX_CLOCK_DRIFT } from '../common/constants.js';
-import type { Fault } from '../faults/catalog.js';
+import type { RaftSettings } from '../../../src/raft/index.ts';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
+import { addressOf } from '../../support/sim-machine.ts';
+import type { SimNodeOptions } from '../cluster/sim-node.ts';
+import { MAX_CLOCK_DRIFT } from '../common/constants.ts';
+import type { Fault } from '../faults/catalog.ts';
 
 const MIB = 1024 * 1024;
 /** Share of runs in which several nodes have the same host label. */

@@ -1,6 +1,6 @@
 /** Counts how slots changed owner in a run, so that a change which stops exercising one way does not go unnoticed. */
-import type { KvCommand, KvResult } from '../../../src/kv/storage/store/index.js';
-import type { CommandInvariant } from '../invariants/migration/command-checker.js';
+import type { KvCommand, KvResult } from '../../../src/kv/storage/store/index.ts';
+import type { CommandInvariant } from '../invariants/migration/command-checker.ts';
 
 export interface Coverage {
   readonly splits: number;

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { runJobs } from './pool.js';
+import { runJobs } from './pool.ts';
 
 /** Runs seeds 1 to 3 with a worker that consists of `contents`. */
 async function outcomesWith(contents: string): Promise<string[]> {

@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { build, type Plugin } from 'esbuild';
-import type { Job, Report } from './worker.js';
+import type { Job, Report } from './worker.ts';
 
 const WORKER_FLAGS = [
   '--enable-source-maps',
@@ -17,7 +17,7 @@ const WORKER_FLAGS = [
   // A seed touches much code and memory with little locality, so huge pages help (see also GLIBC_TUNABLES).
   '--use-largepages=silent',
   // A seed allocates about 100 MB of buffers, and by default every 64 MB of them trigger a full collection.
-  ...(Number.parseInt(process.versions.node, 10) < 24 ? [] : ['--external-memory-accounted-in-global-limit']),
+  '--external-memory-accounted-in-global-limit',
 ];
 const WORKER_ENVIRONMENT = { GLIBC_TUNABLES: 'glibc.malloc.hugetlb=1', ...process.env };
 const CACHE = join(import.meta.dirname, '../../../node_modules/.cache/quorate-sim');
@@ -47,7 +47,7 @@ export async function runJobs(options: PoolOptions): Promise<void> {
   }
 }
 
-/** Workers run a bundle because tsx names every closure at run time, which costs a tenth of a seed's time. */
+/** Workers run a bundle so that a mutant can alter a source file, and because it starts faster than the sources. */
 async function bundleWorker(outfile: string, plugins: Plugin[]): Promise<void> {
   await build({
     entryPoints: [join(import.meta.dirname, 'worker.ts')],
@@ -57,7 +57,6 @@ async function bundleWorker(outfile: string, plugins: Plugin[]): Promise<void> {
     platform: 'node',
     format: 'esm',
     packages: 'external',
-    target: 'node20',
     sourcemap: 'inline',
     logLevel: 'error',
     // As globals these are looked up on every use, `Buffer` through a getter.

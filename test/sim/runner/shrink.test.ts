@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { Fault } from '../faults/catalog.js';
-import { type Attempt, shrink } from './shrink.js';
+import type { Fault } from '../faults/catalog.ts';
+import { type Attempt, shrink } from './shrink.ts';
 
 describe('shrink', () => {
   const all: Attempt = { faults: ['kill', 'loss', 'pause', 'slot_moves'], seconds: 60 };

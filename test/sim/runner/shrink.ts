@@ -2,7 +2,7 @@
  * Minimizes a failing seed: removes one fault at a time while the run still fails (delta debugging, Zeller 2002), then
  * halves its duration.
  */
-import type { Fault } from '../faults/catalog.js';
+import type { Fault } from '../faults/catalog.ts';
 
 export interface Attempt {
   readonly faults: readonly Fault[];

@@ -1,8 +1,8 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { Replica } from '../../../src/raft/runtime/replica.js';
-import { runJobs } from './pool.js';
-import { Simulation } from './simulation.js';
-import type { Report } from './worker.js';
+import { Replica } from '../../../src/raft/runtime/replica.ts';
+import { runJobs } from './pool.ts';
+import { Simulation } from './simulation.ts';
+import type { Report } from './worker.ts';
 
 describe('Simulation', () => {
   it('passes a few short seeds, and repeats one exactly', { tags: 'slow' }, async () => {

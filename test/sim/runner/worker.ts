@@ -1,6 +1,6 @@
 /** Worker process of the pool. Runs the seeds that its parent sends, one at a time. */
-import type { Fault } from '../faults/catalog.js';
-import { Simulation, type SimulationOptions, type SimulationResult } from './simulation.js';
+import type { Fault } from '../faults/catalog.ts';
+import { Simulation, type SimulationOptions, type SimulationResult } from './simulation.ts';
 
 export interface Job extends Omit<SimulationOptions, 'keepTrace' | 'only'> {
   /** Restricts the faults that the seed draws to these. */

@@ -2,10 +2,10 @@
  * A scenario is a scripted sequence of faults that random injection produces too rarely. Scenarios run at the end of a
  * seed, so they do not affect its earlier phases.
  */
-import type { SeededRandom } from '../../../src/seeded-random.js';
-import type { SimHttp } from '../../support/sim-http.js';
-import type { RunContext } from '../cluster/run-context.js';
-import type { Trace } from '../common/trace.js';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
+import type { SimHttp } from '../../support/sim-http.ts';
+import type { RunContext } from '../cluster/run-context.ts';
+import type { Trace } from '../common/trace.ts';
 
 export interface ScenarioContext extends RunContext {
   readonly http: SimHttp;

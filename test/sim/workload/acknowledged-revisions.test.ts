@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { AcknowledgedRevisions } from './acknowledged-revisions.js';
+import { AcknowledgedRevisions } from './acknowledged-revisions.ts';
 
 describe('AcknowledgedRevisions', () => {
   it('returns the newest revision acknowledged by a time, even if responses arrive out of order', () => {

@@ -1,14 +1,14 @@
 /** Takes backups during transfers throughout a run, and several after the faults, which must succeed. */
 
-import { type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
-import { BackupError } from '../../../src/kv/tools/backup/archive/target.js';
-import type { SeededRandom } from '../../../src/seeded-random.js';
-import type { SimScheduler } from '../../support/clock.js';
-import { collectBackup } from '../../support/collect-backup.js';
-import type { SimHttp } from '../../support/sim-http.js';
-import type { Trace } from '../common/trace.js';
-import { bankViolation, instantViolation, type TakenBackup } from '../invariants/backup/consistent-cut.js';
-import type { CommittedChanges } from '../invariants/watch/committed-changes.js';
+import { type QuorateClient, QuorateError } from '../../../src/kv/client/index.ts';
+import { BackupError } from '../../../src/kv/tools/backup/archive/target.ts';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
+import type { SimScheduler } from '../../support/clock.ts';
+import { collectBackup } from '../../support/collect-backup.ts';
+import type { SimHttp } from '../../support/sim-http.ts';
+import type { Trace } from '../common/trace.ts';
+import { bankViolation, instantViolation, type TakenBackup } from '../invariants/backup/consistent-cut.ts';
+import type { CommittedChanges } from '../invariants/watch/committed-changes.ts';
 
 export interface BackupsOptions {
   readonly scheduler: SimScheduler;

@@ -1,30 +1,30 @@
 /** Runs the transaction, range, log, lock and lease workloads from `src/kv/chaos/workloads` on simulated time. */
 
-import { bank, bankChecker } from '../../../src/kv/chaos/workloads/bank.js';
-import { busyKey, busyKeyChecker } from '../../../src/kv/chaos/workloads/busy-key/workload.js';
+import { bank, bankChecker } from '../../../src/kv/chaos/workloads/bank.ts';
+import { busyKey, busyKeyChecker } from '../../../src/kv/chaos/workloads/busy-key/workload.ts';
 import {
   type CheckEnvironment,
   type Checker,
   call,
   type Environment,
   keysOf,
-} from '../../../src/kv/chaos/workloads/calls.js';
-import { leasesChecker } from '../../../src/kv/chaos/workloads/leases/checker.js';
-import { leases } from '../../../src/kv/chaos/workloads/leases/workload.js';
-import { locksChecker } from '../../../src/kv/chaos/workloads/locks/checker.js';
-import { shortTurns } from '../../../src/kv/chaos/workloads/locks/short-turns.js';
-import { logs, logsChecker } from '../../../src/kv/chaos/workloads/logs/workload.js';
-import { multiKey, multiKeyChecker } from '../../../src/kv/chaos/workloads/multi-key.js';
-import { phantoms, phantomsChecker } from '../../../src/kv/chaos/workloads/phantoms/workload.js';
-import type { WorkloadRun } from '../../../src/kv/chaos/workloads/workload.js';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import type { SeededRandom } from '../../../src/seeded-random.js';
-import { type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
-import { keysIn } from '../../kv/storage/store/support/moves.js';
-import type { SimScheduler } from '../../support/clock.js';
-import type { SimHttp } from '../../support/sim-http.js';
-import type { Trace } from '../common/trace.js';
-import { plainLists } from './plain-lists.js';
+} from '../../../src/kv/chaos/workloads/calls.ts';
+import { leasesChecker } from '../../../src/kv/chaos/workloads/leases/checker.ts';
+import { leases } from '../../../src/kv/chaos/workloads/leases/workload.ts';
+import { locksChecker } from '../../../src/kv/chaos/workloads/locks/checker.ts';
+import { shortTurns } from '../../../src/kv/chaos/workloads/locks/short-turns.ts';
+import { logs, logsChecker } from '../../../src/kv/chaos/workloads/logs/workload.ts';
+import { multiKey, multiKeyChecker } from '../../../src/kv/chaos/workloads/multi-key.ts';
+import { phantoms, phantomsChecker } from '../../../src/kv/chaos/workloads/phantoms/workload.ts';
+import type { WorkloadRun } from '../../../src/kv/chaos/workloads/workload.ts';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
+import { type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.ts';
+import { keysIn } from '../../kv/storage/store/support/moves.ts';
+import type { SimScheduler } from '../../support/clock.ts';
+import type { SimHttp } from '../../support/sim-http.ts';
+import type { Trace } from '../common/trace.ts';
+import { plainLists } from './plain-lists.ts';
 
 type Definition = readonly [(env: Environment) => WorkloadRun, (env: CheckEnvironment) => Checker];
 

@@ -6,13 +6,13 @@
  * Now and then it takes another counter through every way to set, keep and remove an expiry, or lets several
  * bounded increments compete for a quota.
  */
-import type { BatchOp, Op, OpResult } from '../../../src/kv/api/index.js';
-import type { HttpResponse } from '../../../src/kv/client/index.js';
-import type { SeededRandom } from '../../../src/seeded-random.js';
-import type { SimScheduler } from '../../support/clock.js';
-import type { SimHttp } from '../../support/sim-http.js';
-import { CounterLedger } from '../invariants/idempotency/counter-ledger.js';
-import { checkQuota, type QuotaCall } from '../invariants/idempotency/quota-ledger.js';
+import type { BatchOp, Op, OpResult } from '../../../src/kv/api/index.ts';
+import type { HttpResponse } from '../../../src/kv/client/index.ts';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
+import type { SimScheduler } from '../../support/clock.ts';
+import type { SimHttp } from '../../support/sim-http.ts';
+import { CounterLedger } from '../invariants/idempotency/counter-ledger.ts';
+import { checkQuota, type QuotaCall } from '../invariants/idempotency/quota-ledger.ts';
 
 interface CountersOptions {
   readonly scheduler: SimScheduler;

@@ -1,7 +1,7 @@
 /** Sends the list requests of the phantom workload over simulated HTTP, without the client. */
-import type { ListRequest } from '../../../src/kv/chaos/workloads/phantoms/round.js';
-import { OutcomeUnknown, QuorateError } from '../../../src/kv/client/index.js';
-import type { SimHttp } from '../../support/sim-http.js';
+import type { ListRequest } from '../../../src/kv/chaos/workloads/phantoms/round.ts';
+import { OutcomeUnknown, QuorateError } from '../../../src/kv/client/index.ts';
+import type { SimHttp } from '../../support/sim-http.ts';
 
 const TIMEOUT_MS = 3_000;
 

@@ -1,14 +1,14 @@
 /** Runs the Redis workload from `src/kv/chaos/workloads` on simulated nodes. */
 
-import type { Checker } from '../../../src/kv/chaos/workloads/calls.js';
-import { redisChecker } from '../../../src/kv/chaos/workloads/redis/checker.js';
-import { RedisWorkload } from '../../../src/kv/chaos/workloads/redis/workload.js';
-import type { SeededRandom } from '../../../src/seeded-random.js';
-import type { SimScheduler } from '../../support/clock.js';
-import type { ClusterView } from '../cluster/cluster-view.js';
-import { RedisListeners } from '../cluster/redis-listeners.js';
-import type { SimNode } from '../cluster/sim-node.js';
-import type { Trace } from '../common/trace.js';
+import type { Checker } from '../../../src/kv/chaos/workloads/calls.ts';
+import { redisChecker } from '../../../src/kv/chaos/workloads/redis/checker.ts';
+import { RedisWorkload } from '../../../src/kv/chaos/workloads/redis/workload.ts';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
+import type { SimScheduler } from '../../support/clock.ts';
+import type { ClusterView } from '../cluster/cluster-view.ts';
+import { RedisListeners } from '../cluster/redis-listeners.ts';
+import type { SimNode } from '../cluster/sim-node.ts';
+import type { Trace } from '../common/trace.ts';
 
 const CLIENTS = 3;
 /** Covers clock drift, and the granularity of the router's timers. */

@@ -1,14 +1,14 @@
 /** Runs a continuous backup throughout a run, kills it at random, and checks that each point is the state at its cut. */
 
-import type { BackupCut } from '../../../src/kv/api/index.js';
-import { type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
-import { readCatalog } from '../../../src/kv/tools/backup/points/catalog.js';
-import { PointReader } from '../../../src/kv/tools/backup/points/point-reader.js';
-import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
-import { MemoryTarget } from '../../kv/tools/backup/memory-target.js';
-import { recordsOf, startFollowing } from '../../support/sim-follow.js';
-import { bankViolation, instantViolation } from '../invariants/backup/consistent-cut.js';
-import { type BackupsOptions, TOGETHER_PROBABILITY, transferTogether } from './backups.js';
+import type { BackupCut } from '../../../src/kv/api/index.ts';
+import { type QuorateClient, QuorateError } from '../../../src/kv/client/index.ts';
+import { readCatalog } from '../../../src/kv/tools/backup/points/catalog.ts';
+import { PointReader } from '../../../src/kv/tools/backup/points/point-reader.ts';
+import { NEWEST_LEVEL } from '../../../src/shardctrl/index.ts';
+import { MemoryTarget } from '../../kv/tools/backup/memory-target.ts';
+import { recordsOf, startFollowing } from '../../support/sim-follow.ts';
+import { bankViolation, instantViolation } from '../invariants/backup/consistent-cut.ts';
+import { type BackupsOptions, TOGETHER_PROBABILITY, transferTogether } from './backups.ts';
 
 /** Seeds from this one on have a continuous backup. Most mutants do not need one, and run lower seeds. */
 export const FIRST_POINTS_SEED = 1_000;

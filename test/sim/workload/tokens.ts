@@ -4,12 +4,12 @@
  * from before the revocation is imported.
  */
 
-import { type NewTokenView, QuorateError } from '../../../src/kv/client/index.js';
-import type { SeededRandom } from '../../../src/seeded-random.js';
-import type { SimClock, SimScheduler } from '../../support/clock.js';
-import { authSettings } from '../../support/sim-auth.js';
-import type { SimHttp } from '../../support/sim-http.js';
-import type { SimNode } from '../cluster/sim-node.js';
+import { type NewTokenView, QuorateError } from '../../../src/kv/client/index.ts';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
+import type { SimClock, SimScheduler } from '../../support/clock.ts';
+import { authSettings } from '../../support/sim-auth.ts';
+import type { SimHttp } from '../../support/sim-http.ts';
+import type { SimNode } from '../cluster/sim-node.ts';
 
 /** Shorter than many partitions. */
 const CACHE_MS = 3_000;

@@ -1,11 +1,11 @@
 /** Watches keys and prefixes throughout a run. Watchers disconnect at random events and resume on other nodes. */
 
-import type { SeededRandom } from '../../../src/seeded-random.js';
-import type { SimScheduler } from '../../support/clock.js';
-import type { SimHttp } from '../../support/sim-http.js';
-import { parseEvents, type ReceivedEvent } from '../../support/watch-events.js';
-import type { Trace } from '../common/trace.js';
-import { type CommittedChanges, WatchChecker } from '../invariants/watch/committed-changes.js';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
+import type { SimScheduler } from '../../support/clock.ts';
+import type { SimHttp } from '../../support/sim-http.ts';
+import { parseEvents, type ReceivedEvent } from '../../support/watch-events.ts';
+import type { Trace } from '../common/trace.ts';
+import { type CommittedChanges, WatchChecker } from '../invariants/watch/committed-changes.ts';
 
 interface WatcherOptions {
   readonly scheduler: SimScheduler;

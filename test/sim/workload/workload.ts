@@ -3,18 +3,18 @@
  * linearizability checker. Lists, stale reads and expiry are checked here.
  */
 
-import type { Answer, Condition, HistoryRecorder, Invocation } from '../../../src/kv/chaos/checker/history.js';
-import { REJECTIONS } from '../../../src/kv/chaos/workloads/calls.js';
-import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
-import type { SeededRandom } from '../../../src/seeded-random.js';
-import { containsSlot, type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
-import type { SimScheduler } from '../../support/clock.js';
-import type { SimHttp } from '../../support/sim-http.js';
-import type { Trace } from '../common/trace.js';
-import { AcknowledgedRevisions } from './acknowledged-revisions.js';
-import { ChaosWorkloads } from './chaos-workloads.js';
-import { Counters } from './counters.js';
-import type { RedisClients } from './redis-clients.js';
+import type { Answer, Condition, HistoryRecorder, Invocation } from '../../../src/kv/chaos/checker/history.ts';
+import { REJECTIONS } from '../../../src/kv/chaos/workloads/calls.ts';
+import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../../src/kv/client/index.ts';
+import type { SeededRandom } from '../../../src/seeded-random.ts';
+import { containsSlot, type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.ts';
+import type { SimScheduler } from '../../support/clock.ts';
+import type { SimHttp } from '../../support/sim-http.ts';
+import type { Trace } from '../common/trace.ts';
+import { AcknowledgedRevisions } from './acknowledged-revisions.ts';
+import { ChaosWorkloads } from './chaos-workloads.ts';
+import { Counters } from './counters.ts';
+import type { RedisClients } from './redis-clients.ts';
 
 export interface WorkloadOptions {
   readonly scheduler: SimScheduler;

@@ -1,7 +1,7 @@
 /** Tests the sorted map behind the simulated engine. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { OrderedRows } from './ordered-rows.js';
+import { OrderedRows } from './ordered-rows.ts';
 
 type Model = Map<string, string>;
 
@@ -24,8 +24,8 @@ const step = fc.oneof(
 );
 
 describe('OrderedRows', () => {
-  it('behaves as a sorted map with immutable forks', () => {
-    fc.assert(
+  it('behaves as a sorted map with immutable forks', async () => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 600, size: 'max' }), key, key, (steps, gte, lt) => {
         const rows = new OrderedRows();
         const model: Model = new Map();

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { SeededRandom } from '../../../src/seeded-random.js';
-import { OrderedRows } from './ordered-rows.js';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { OrderedRows } from './ordered-rows.ts';
 
 describe('OrderedRows', () => {
   it('finds every row after the leftmost leaves are emptied and refilled', () => {

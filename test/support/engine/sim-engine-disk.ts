@@ -1,6 +1,6 @@
 /** The persistent part of a simulated engine: its rows, and an undo log of unflushed batches. */
-import type { Random } from '../../../src/raft/index.js';
-import { OrderedRows } from './ordered-rows.js';
+import type { Random } from '../../../src/raft/index.ts';
+import { OrderedRows } from './ordered-rows.ts';
 
 /** A write operation with private copies of its buffers. */
 export interface OwnOp {

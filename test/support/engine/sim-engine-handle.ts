@@ -1,5 +1,5 @@
 /** An open simulated engine. Orders and delays operations on its `SimEngineDisk`, and dies with its process. */
-import { EngineCorruptError } from '../../../src/kv/storage/engine/errors.js';
+import { EngineCorruptError } from '../../../src/kv/storage/engine/errors.ts';
 import type {
   EngineOp,
   EngineRange,
@@ -7,10 +7,10 @@ import type {
   EngineSnapshot,
   ReclaimOutcome,
   StateEngine,
-} from '../../../src/raft/index.js';
-import { ProcessGone } from '../process-gone.js';
-import type { OrderedRows } from './ordered-rows.js';
-import type { OwnOp, SimEngineDisk } from './sim-engine-disk.js';
+} from '../../../src/raft/index.ts';
+import { ProcessGone } from '../process-gone.ts';
+import type { OrderedRows } from './ordered-rows.ts';
+import type { OwnOp, SimEngineDisk } from './sim-engine-disk.ts';
 
 export type SimEngineOperation = 'open' | 'write' | 'flush' | 'read' | 'reclaim' | 'remove' | 'checkpoint';
 

@@ -1,8 +1,8 @@
 /** Tests the crash and fault behaviour of the simulated engine. */
 import { describe, expect, it } from 'vitest';
-import type { Clock, Random, StateEngine } from '../../../src/raft/index.js';
-import { batchesIn, batchOf, Lehmer } from '../../kv/storage/engine/level-image.js';
-import { SimEngines } from './sim-engine.js';
+import type { Clock, Random, StateEngine } from '../../../src/raft/index.ts';
+import { batchesIn, batchOf, Lehmer } from '../../kv/storage/engine/level-image.ts';
+import { SimEngines } from './sim-engine.ts';
 
 const randomOf = (seed: number): Random => {
   const lehmer = new Lehmer(seed);

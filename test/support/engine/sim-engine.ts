@@ -5,13 +5,13 @@
  * batches still in flight may survive. As in LevelDB, the oldest writes become durable on their own once
  * `unflushedBytesMax` have accumulated.
  */
-import { EngineCorruptError } from '../../../src/kv/storage/engine/errors.js';
-import { rowFault } from '../../../src/kv/storage/store/row-faults.js';
-import type { Clock, FileExport, FileImport, Random, StateEngine, StateEngines } from '../../../src/raft/index.js';
-import { never } from '../process-gone.js';
-import { type OwnOp, SimEngineDisk } from './sim-engine-disk.js';
-import { SimEngine, type SimEngineOperation } from './sim-engine-handle.js';
-import { checkedRows, chunksOf, type RowCheck } from './sim-files.js';
+import { EngineCorruptError } from '../../../src/kv/storage/engine/errors.ts';
+import { rowFault } from '../../../src/kv/storage/store/row-faults.ts';
+import type { Clock, FileExport, FileImport, Random, StateEngine, StateEngines } from '../../../src/raft/index.ts';
+import { never } from '../process-gone.ts';
+import { type OwnOp, SimEngineDisk } from './sim-engine-disk.ts';
+import { SimEngine, type SimEngineOperation } from './sim-engine-handle.ts';
+import { checkedRows, chunksOf, type RowCheck } from './sim-files.ts';
 
 export interface SimEnginesOptions {
   /** Without a clock every operation takes one microtask. */

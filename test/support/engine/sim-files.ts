@@ -3,9 +3,9 @@
  *
  *   chunk := has_corrupt_block:u8 rows
  */
-import type { EngineRow } from '../../../src/raft/index.js';
-import { bytesOfRows, packRows, unpackRows } from '../../../src/raft/runtime/snapshot/snapshot-codec.js';
-import type { SimEngineDisk } from './sim-engine-disk.js';
+import type { EngineRow } from '../../../src/raft/index.ts';
+import { bytesOfRows, packRows, unpackRows } from '../../../src/raft/runtime/snapshot/snapshot-codec.ts';
+import type { SimEngineDisk } from './sim-engine-disk.ts';
 
 export type RowCheck = (key: Buffer, value: Buffer) => string | null;
 

@@ -1,6 +1,6 @@
 /** Filters the messages in a Raft frame, for faults that drop only some of them. */
-import { type Append, type GroupId, type Message, MessageType } from '../../../src/raft/index.js';
-import { decodeMessages, encodeMessages, type GroupMessage } from '../../../src/raft/transport/index.js';
+import { type Append, type GroupId, type Message, MessageType } from '../../../src/raft/index.ts';
+import { decodeMessages, encodeMessages, type GroupMessage } from '../../../src/raft/transport/index.ts';
 
 /** Removes the group's matching messages from the frame. Returns null if no message remains. */
 export function dropMessages(

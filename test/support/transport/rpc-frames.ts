@@ -1,7 +1,7 @@
 /** Inspects RPC frames, for faults that target particular requests. */
 
-import { Method, unpack } from '../../../src/kv/cluster/rpc/typed-rpc.js';
-import { decodeCommand, type KvCommand } from '../../../src/kv/storage/store/index.js';
+import { Method, unpack } from '../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { decodeCommand, type KvCommand } from '../../../src/kv/storage/store/index.ts';
 
 const REQUEST = 0;
 const KIND_AT = 1;

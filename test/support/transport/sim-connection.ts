@@ -2,9 +2,9 @@
  * A simulated TCP connection that carries frames in one direction. The two ends notice a close at different times, and
  * behind a partition only when the sender times out.
  */
-import { Channel, type Timer } from '../../../src/raft/index.js';
-import { DEFAULT_LIMITS, type Identity } from '../../../src/raft/transport/index.js';
-import type { Direction, Endpoint, SimNetwork } from '../network.js';
+import { Channel, type Timer } from '../../../src/raft/index.ts';
+import { DEFAULT_LIMITS, type Identity } from '../../../src/raft/transport/index.ts';
+import type { Direction, Endpoint, SimNetwork } from '../network.ts';
 
 const FRAME_OVERHEAD_BYTES = 64;
 /** Maximum delay of a repeatable request, which leaves its operation half done for a while. */

@@ -11,7 +11,7 @@ import type {
   Random,
   Timer,
   Transport,
-} from '../../../src/raft/index.js';
+} from '../../../src/raft/index.ts';
 import {
   checkIdentity,
   checkInbound,
@@ -19,12 +19,12 @@ import {
   clusterIdStillMatches,
   type Rejection,
   rejectedEvent,
-} from '../../../src/raft/transport/handshake.js';
-import { type Admission, DEFAULT_LIMITS, type Identity } from '../../../src/raft/transport/index.js';
-import { MalformedFrame } from '../../../src/raft/transport/malformed-frame.js';
-import type { SimClock } from '../clock.js';
-import type { SimNetwork } from '../network.js';
-import { SimConnection } from './sim-connection.js';
+} from '../../../src/raft/transport/handshake.ts';
+import { type Admission, DEFAULT_LIMITS, type Identity } from '../../../src/raft/transport/index.ts';
+import { MalformedFrame } from '../../../src/raft/transport/malformed-frame.ts';
+import type { SimClock } from '../clock.ts';
+import type { SimNetwork } from '../network.ts';
+import { SimConnection } from './sim-connection.ts';
 
 export interface SimTransportOptions {
   readonly self: NodeId;

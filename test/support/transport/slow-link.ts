@@ -1,10 +1,10 @@
 /** Limits a simulated node's outbound bandwidth, using the production send queue for each peer. */
-import type { Channel } from '../../../src/raft/index.js';
-import { DEFAULT_LIMITS } from '../../../src/raft/transport/index.js';
-import { SendQueue } from '../../../src/raft/transport/send-queue.js';
-import { FRAGMENT_BYTES, FrameParser } from '../../../src/raft/transport/wire-frame.js';
-import type { SimClock } from '../clock.js';
-import type { SimTransport } from './sim-transport.js';
+import type { Channel } from '../../../src/raft/index.ts';
+import { DEFAULT_LIMITS } from '../../../src/raft/transport/index.ts';
+import { SendQueue } from '../../../src/raft/transport/send-queue.ts';
+import { FRAGMENT_BYTES, FrameParser } from '../../../src/raft/transport/wire-frame.ts';
+import type { SimClock } from '../clock.ts';
+import type { SimTransport } from './sim-transport.ts';
 
 const MIB = 1024 * 1024;
 

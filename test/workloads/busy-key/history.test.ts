@@ -4,8 +4,8 @@ import {
   checkBusyKey,
   type Request,
   type Result,
-} from '../../../src/kv/chaos/workloads/busy-key/history.js';
-import type { Call } from '../../../src/kv/chaos/workloads/calls.js';
+} from '../../../src/kv/chaos/workloads/busy-key/history.ts';
+import type { Call } from '../../../src/kv/chaos/workloads/calls.ts';
 
 /** The counter has the revision 10 at the value 1, and 20 at 2. */
 const at = (value: number) => ({ value, revision: 10 * value });

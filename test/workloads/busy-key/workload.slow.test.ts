@@ -1,6 +1,6 @@
 import { it } from 'vitest';
-import { busyKey, busyKeyChecker } from '../../../src/kv/chaos/workloads/busy-key/workload.js';
-import { runContinuously } from '../continuously.js';
+import { busyKey, busyKeyChecker } from '../../../src/kv/chaos/workloads/busy-key/workload.ts';
+import { runContinuously } from '../continuously.ts';
 
 it.each([1, 2, 3])('keeps a busy key exact through a split, a power cut and a merge, seed %i', async (seed) => {
   await runContinuously({

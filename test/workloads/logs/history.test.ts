@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import type { Call } from '../../../src/kv/chaos/workloads/calls.js';
-import type { FinalState, Request } from '../../../src/kv/chaos/workloads/logs/history.js';
-import { logsChecker } from '../../../src/kv/chaos/workloads/logs/workload.js';
-import { replay } from '../replay.js';
+import type { Call } from '../../../src/kv/chaos/workloads/calls.ts';
+import type { FinalState, Request } from '../../../src/kv/chaos/workloads/logs/history.ts';
+import { logsChecker } from '../../../src/kv/chaos/workloads/logs/workload.ts';
+import { replay } from '../replay.ts';
 
 const TWICE = { success: ['a', 'a'] };
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { logs, logsChecker } from '../../../src/kv/chaos/workloads/logs/workload.js';
-import { runContinuously } from '../continuously.js';
+import { logs, logsChecker } from '../../../src/kv/chaos/workloads/logs/workload.ts';
+import { runContinuously } from '../continuously.ts';
 
 it.each([1, 2, 3])('keeps logs without a gap through a split, a power cut and a merge, seed %i', async (seed) => {
   const calls = await runContinuously({

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import type { Call } from '../../../src/kv/chaos/workloads/calls.js';
-import type { Operation, Result, Test, Write } from '../../../src/kv/chaos/workloads/phantoms/history.js';
-import { phantomsChecker } from '../../../src/kv/chaos/workloads/phantoms/workload.js';
-import { replay } from '../replay.js';
+import type { Call } from '../../../src/kv/chaos/workloads/calls.ts';
+import type { Operation, Result, Test, Write } from '../../../src/kv/chaos/workloads/phantoms/history.ts';
+import { phantomsChecker } from '../../../src/kv/chaos/workloads/phantoms/workload.ts';
+import { replay } from '../replay.ts';
 
 const RANGE = ['a', 'b'];
 const EMPTY: Test = { keys: RANGE, exists: false };

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import type { Call } from '../../../src/kv/chaos/workloads/calls.js';
-import type { Operation, Result } from '../../../src/kv/chaos/workloads/phantoms/history.js';
-import { phantoms, phantomsChecker } from '../../../src/kv/chaos/workloads/phantoms/workload.js';
-import { plainLists } from '../../sim/workload/plain-lists.js';
-import { runContinuously } from '../continuously.js';
+import type { Call } from '../../../src/kv/chaos/workloads/calls.ts';
+import type { Operation, Result } from '../../../src/kv/chaos/workloads/phantoms/history.ts';
+import { phantoms, phantomsChecker } from '../../../src/kv/chaos/workloads/phantoms/workload.ts';
+import { plainLists } from '../../sim/workload/plain-lists.ts';
+import { runContinuously } from '../continuously.ts';
 
 it.each([1, 2, 3])('admits no phantom through a split, a power cut and a merge, seed %i', async (seed) => {
   const calls = await runContinuously({

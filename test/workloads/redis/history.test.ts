@@ -1,11 +1,11 @@
 /** Shows each check of the Redis history a violation. */
 import { expect, it } from 'vitest';
-import type { Resp } from '../../../src/kv/chaos/support/resp-client.js';
-import type { Call } from '../../../src/kv/chaos/workloads/calls.js';
-import { ListShortener, UNEXPECTED } from '../../../src/kv/chaos/workloads/redis/calls.js';
-import { redisChecker } from '../../../src/kv/chaos/workloads/redis/checker.js';
-import { type Command, ELEMENT_BYTES } from '../../../src/kv/chaos/workloads/redis/pipelines.js';
-import { replay } from '../replay.js';
+import type { Resp } from '../../../src/kv/chaos/support/resp-client.ts';
+import type { Call } from '../../../src/kv/chaos/workloads/calls.ts';
+import { ListShortener, UNEXPECTED } from '../../../src/kv/chaos/workloads/redis/calls.ts';
+import { redisChecker } from '../../../src/kv/chaos/workloads/redis/checker.ts';
+import { type Command, ELEMENT_BYTES } from '../../../src/kv/chaos/workloads/redis/pipelines.ts';
+import { replay } from '../replay.ts';
 
 const widen = (letters: string): string => letters.replace(/./g, (letter) => letter.padStart(ELEMENT_BYTES, '.'));
 

@@ -1,8 +1,8 @@
 /** Routes with which `quorate backup create` reads the cluster as of one instant. Any node serves each request. */
 
 import * as z from 'zod';
-import { MAX_POINT_INTERVAL_MS } from '../limits/cluster-limits.js';
-import type { Routes } from './route.js';
+import { MAX_POINT_INTERVAL_MS } from '../limits/cluster-limits.ts';
+import type { Routes } from './route.ts';
 import {
   binary,
   component,
@@ -13,7 +13,7 @@ import {
   slotRanges,
   strings,
   timestamp,
-} from './schemas.js';
+} from './schemas.ts';
 
 const params = z.object({ id: z.string().regex(/^[0-9a-f]{32}$/, 'must be a backup id of 32 hexadecimal digits') });
 

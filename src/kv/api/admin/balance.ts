@@ -1,10 +1,10 @@
 /** Routes that report hot slots and keys, and rebalance overloaded shards. */
 import * as z from 'zod';
-import { type Principal, toRead } from '../auth/access.js';
-import { MAX_HOLD_S, MAX_LIMIT_PERCENT, MIN_LIMIT_PERCENT } from '../limits/cluster-limits.js';
-import { plan, planRequest, startsPlan } from './plans.js';
-import type { Routes } from './route.js';
-import { component, type Infer, integerIn, keyEncoding, strings } from './schemas.js';
+import { type Principal, toRead } from '../auth/access.ts';
+import { MAX_HOLD_S, MAX_LIMIT_PERCENT, MIN_LIMIT_PERCENT } from '../limits/cluster-limits.ts';
+import { plan, planRequest, startsPlan } from './plans.ts';
+import type { Routes } from './route.ts';
+import { component, type Infer, integerIn, keyEncoding, strings } from './schemas.ts';
 
 const auto = z.boolean().describe('Whether the controller rebalances automatically');
 

@@ -1,14 +1,14 @@
 /** Routes that read the cluster status and the shard map, and locate a key. */
 
 import * as z from 'zod';
-import { backupCorruption, lastBackup, lastRestorePoint } from './backup.js';
-import { balanceSummary } from './balance.js';
-import { finding } from './findings.js';
-import { restore } from './restore.js';
-import type { Routes } from './route.js';
-import { component, type Infer, integerIn, keyBytes, keyEncoding, slotRanges, strings, timestamp } from './schemas.js';
-import { upgrade } from './upgrade.js';
-import { verificationStatus } from './verification.js';
+import { backupCorruption, lastBackup, lastRestorePoint } from './backup.ts';
+import { balanceSummary } from './balance.ts';
+import { finding } from './findings.ts';
+import { restore } from './restore.ts';
+import type { Routes } from './route.ts';
+import { component, type Infer, integerIn, keyBytes, keyEncoding, slotRanges, strings, timestamp } from './schemas.ts';
+import { upgrade } from './upgrade.ts';
+import { verificationStatus } from './verification.ts';
 
 export const levelDbBuild = z.enum(['patched', 'published']);
 

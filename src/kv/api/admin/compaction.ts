@@ -1,7 +1,7 @@
 /** Routes that compact the storage of nodes and report its size. */
 import * as z from 'zod';
-import type { Routes } from './route.js';
-import { component, type Infer, nodeId, shardId, strings } from './schemas.js';
+import type { Routes } from './route.ts';
+import { component, type Infer, nodeId, shardId, strings } from './schemas.ts';
 
 export const nodeCompaction = component('NodeCompaction', {
   node: z.string(),

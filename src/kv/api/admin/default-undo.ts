@@ -1,5 +1,5 @@
 /** Chooses the plan for an undo that names none. The server and the CLI share this rule. */
-import type { PlanView } from './plans.js';
+import type { PlanView } from './plans.ts';
 
 /** A plan has a `reason` once it is cancelled or fails, even if it completes while it is stopping. */
 export const wasStopped = ({ reason }: PlanView): boolean => reason !== undefined;

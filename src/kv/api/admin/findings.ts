@@ -1,6 +1,6 @@
 /** The findings of the cluster status: their codes, and what each code means to a caller. See docs/design/status.md. */
 import * as z from 'zod';
-import { component, type Infer } from './schemas.js';
+import { component, type Infer } from './schemas.ts';
 
 export const finding = component('Finding', {
   code: z.string().describe('Stable; later releases may add codes'),

@@ -1,8 +1,8 @@
 /** Routes through which an operator finds and ends the leases of any token, such as one that has been revoked. */
 import * as z from 'zod';
-import { LEASE_ID } from '../data/leases.js';
-import type { Routes } from './route.js';
-import { component, type Infer } from './schemas.js';
+import { LEASE_ID } from '../data/leases.ts';
+import type { Routes } from './route.ts';
+import { component, type Infer } from './schemas.ts';
 
 const leaseId = z.string().regex(LEASE_ID, 'must be the id of a lease');
 

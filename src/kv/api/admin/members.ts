@@ -1,9 +1,9 @@
 /** Routes that add and remove nodes, change a shard's members and transfer its leadership. */
 import * as z from 'zod';
-import { parseAddress } from '../../../raft/transport/address.js';
-import { node } from './cluster.js';
-import type { Routes } from './route.js';
-import { component, type Infer, nodeId, nodeIds, shardId, strings } from './schemas.js';
+import { parseAddress } from '../../../raft/transport/address.ts';
+import { node } from './cluster.ts';
+import type { Routes } from './route.ts';
+import { component, type Infer, nodeId, nodeIds, shardId, strings } from './schemas.ts';
 
 const members = component('Members', {
   id: z.string(),

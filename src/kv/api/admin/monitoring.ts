@@ -1,9 +1,9 @@
 /** Routes that read recent statistics and events. They need no quorum: each reachable node contributes its own. */
 
 import * as z from 'zod';
-import { EVENTS_KEPT, STATS_KEPT_S } from '../limits/cluster-limits.js';
-import type { Routes } from './route.js';
-import { component, type Infer, integerIn, named, strings, timestamp } from './schemas.js';
+import { EVENTS_KEPT, STATS_KEPT_S } from '../limits/cluster-limits.ts';
+import type { Routes } from './route.ts';
+import { component, type Infer, integerIn, named, strings, timestamp } from './schemas.ts';
 
 const latency = z.number().nullable().describe('Estimated from histogram buckets; null without requests');
 const requests = component('RequestStats', { per_s: z.number(), p50_ms: latency, p95_ms: latency, p99_ms: latency });

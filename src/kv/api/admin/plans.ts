@@ -1,6 +1,6 @@
 /** Routes that start, inspect and control plans. A plan is a set of slot moves between shards. */
 import * as z from 'zod';
-import { SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
+import { SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.ts';
 import {
   LATENCY_BEFORE_PLAN_S,
   MAX_CLUSTER_SHARDS,
@@ -9,8 +9,8 @@ import {
   MIN_WEIGHT,
   RESHARD_METHODS,
   SHARE_BY,
-} from '../limits/cluster-limits.js';
-import type { Routes } from './route.js';
+} from '../limits/cluster-limits.ts';
+import type { Routes } from './route.ts';
 import {
   boundedArray,
   component,
@@ -21,7 +21,7 @@ import {
   slotRanges,
   strings,
   timestamp,
-} from './schemas.js';
+} from './schemas.ts';
 
 const shareBy = z.enum(SHARE_BY).describe('The quantity to distribute evenly');
 

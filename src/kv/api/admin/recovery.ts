@@ -1,7 +1,7 @@
 /** The route that recovers a cluster from the permanent loss of a majority. */
 import * as z from 'zod';
-import type { Routes } from './route.js';
-import { component, type Infer, keyEncoding, nodeIds, slotRanges, strings, timestamp } from './schemas.js';
+import type { Routes } from './route.ts';
+import { component, type Infer, keyEncoding, nodeIds, slotRanges, strings, timestamp } from './schemas.ts';
 
 const group = z.object({
   group: z.string().describe('A shard id, or "controller"'),

@@ -1,7 +1,7 @@
 /** Routes that load a backup into an empty cluster. All are idempotent. */
 import * as z from 'zod';
-import type { Routes } from './route.js';
-import { boundedArray, component, type Infer, integerIn, strings } from './schemas.js';
+import type { Routes } from './route.ts';
+import { boundedArray, component, type Infer, integerIn, strings } from './schemas.ts';
 
 /** A page of records, and one more record with the largest value that any cluster allows. */
 const MAX_UPLOAD_BYTES = 17 * 1024 * 1024;

@@ -1,11 +1,11 @@
 /** Routes that manage roles and tokens, and describe the caller. */
 import * as z from 'zod';
-import { idOfHash } from '../auth/token.js';
-import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../limits/cluster-limits.js';
-import { decodeText } from '../text/base64.js';
-import { DURATION_PATTERN, parseDuration } from '../text/duration.js';
-import type { Routes } from './route.js';
-import { boundedArray, component, type Infer, integerIn, keyEncoding, named, strings, timestamp } from './schemas.js';
+import { idOfHash } from '../auth/token.ts';
+import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../limits/cluster-limits.ts';
+import { decodeText } from '../text/base64.ts';
+import { DURATION_PATTERN, parseDuration } from '../text/duration.ts';
+import type { Routes } from './route.ts';
+import { boundedArray, component, type Infer, integerIn, keyEncoding, named, strings, timestamp } from './schemas.ts';
 
 const roleName = z
   .string()

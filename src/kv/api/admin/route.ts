@@ -1,9 +1,9 @@
 /** Defines what an admin route declares, and derives its input, response and handler types from the declaration. */
 import type * as z from 'zod';
-import type { Permission, Principal } from '../auth/access.js';
-import type { Writer } from '../auth/audited-write.js';
-import type { Result } from '../result.js';
-import type { binary, Infer } from './schemas.js';
+import type { Permission, Principal } from '../auth/access.ts';
+import type { Writer } from '../auth/audited-write.ts';
+import type { Result } from '../result.ts';
+import type { binary, Infer } from './schemas.ts';
 
 /**
  * An admin route. The handler receives the fields of `params`, `query` and `body` as one object, so their names must

@@ -3,21 +3,21 @@
  * `client.admin.request` are derived from it.
  */
 
-import { backupRoutes } from './backup.js';
-import { balanceRoutes } from './balance.js';
-import { type ClusterAssessment, clusterRoutes, type ReadinessView } from './cluster.js';
-import { compactionRoutes } from './compaction.js';
-import { leaseAdminRoutes } from './leases.js';
-import { memberRoutes } from './members.js';
-import { monitoringRoutes } from './monitoring.js';
-import { planRoutes } from './plans.js';
-import { recoveryRoutes } from './recovery.js';
-import { restoreRoutes } from './restore.js';
-import { accessRoutes } from './roles-and-tokens.js';
-import type { Handlers, RequestOf, ResponseOf } from './route.js';
-import { settingsRoutes } from './settings.js';
-import { upgradeRoutes } from './upgrade.js';
-import { verificationRoutes } from './verification.js';
+import { backupRoutes } from './backup.ts';
+import { balanceRoutes } from './balance.ts';
+import { type ClusterAssessment, clusterRoutes, type ReadinessView } from './cluster.ts';
+import { compactionRoutes } from './compaction.ts';
+import { leaseAdminRoutes } from './leases.ts';
+import { memberRoutes } from './members.ts';
+import { monitoringRoutes } from './monitoring.ts';
+import { planRoutes } from './plans.ts';
+import { recoveryRoutes } from './recovery.ts';
+import { restoreRoutes } from './restore.ts';
+import { accessRoutes } from './roles-and-tokens.ts';
+import type { Handlers, RequestOf, ResponseOf } from './route.ts';
+import { settingsRoutes } from './settings.ts';
+import { upgradeRoutes } from './upgrade.ts';
+import { verificationRoutes } from './verification.ts';
 
 export const ADMIN_ROUTES = {
   ...clusterRoutes,

@@ -1,6 +1,6 @@
 /** Schemas and schema helpers shared by the route declarations. */
 import * as z from 'zod';
-import { MAX_KEY_CHARS, NODE_ID } from '../limits/cluster-limits.js';
+import { MAX_KEY_CHARS, NODE_ID } from '../limits/cluster-limits.ts';
 
 /** The type that a schema parses to, made deeply read-only. */
 export type Infer<Schema> = Immutable<z.output<Schema>>;

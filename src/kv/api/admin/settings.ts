@@ -1,10 +1,10 @@
 /** Routes that read and change the cluster-wide settings. */
 import * as z from 'zod';
-import { MAX_DURATION_MS, MAX_KEY_BYTES, MIN_REBUILD_AFTER_MS, MIN_VERIFY_EVERY_MS } from '../limits/cluster-limits.js';
-import { decodeText } from '../text/base64.js';
-import { DURATION_PATTERN, parseDuration } from '../text/duration.js';
-import type { Routes } from './route.js';
-import { boundedArray, component, type Infer } from './schemas.js';
+import { MAX_DURATION_MS, MAX_KEY_BYTES, MIN_REBUILD_AFTER_MS, MIN_VERIFY_EVERY_MS } from '../limits/cluster-limits.ts';
+import { decodeText } from '../text/base64.ts';
+import { DURATION_PATTERN, parseDuration } from '../text/duration.ts';
+import type { Routes } from './route.ts';
+import { boundedArray, component, type Infer } from './schemas.ts';
 
 const lastsAtLeast =
   (minMs: number) =>

@@ -1,7 +1,7 @@
 /** Routes that show and finalize a rolling upgrade. */
 import * as z from 'zod';
-import type { Routes } from './route.js';
-import { component, type Infer } from './schemas.js';
+import type { Routes } from './route.ts';
+import { component, type Infer } from './schemas.ts';
 
 export const upgrade = component('Upgrade', {
   state: z

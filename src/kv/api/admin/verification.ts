@@ -1,8 +1,8 @@
 /** Routes for verifications: background runs that compare replicas and check the receipts of a plan. */
 import * as z from 'zod';
-import { SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
-import type { Routes } from './route.js';
-import { component, type Infer, keyEncoding, shardId, strings, timestamp } from './schemas.js';
+import { SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.ts';
+import type { Routes } from './route.ts';
+import { component, type Infer, keyEncoding, shardId, strings, timestamp } from './schemas.ts';
 
 const request = z.strictObject({
   shards: z

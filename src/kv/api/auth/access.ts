@@ -1,8 +1,8 @@
 /** What routes require of their callers, and the access control that a node offers to its HTTP layer. */
-import type { KeyRange, KvRequest } from '../data/keys.js';
-import { OP_TRAITS } from '../data/op-traits.js';
-import type { ApiError, Failure } from '../result.js';
-import type { Writer } from './audited-write.js';
+import type { KeyRange, KvRequest } from '../data/keys.ts';
+import { OP_TRAITS } from '../data/op-traits.ts';
+import type { ApiError, Failure } from '../result.ts';
+import type { Writer } from './audited-write.ts';
 
 /**
  * `authenticated` is any valid token, `keys` one with at least one grant, and `writes` one that may write some key.

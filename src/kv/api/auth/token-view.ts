@@ -1,6 +1,6 @@
 /** Describes a stored or exported token without its hash. */
-import type { AccessSnapshot, TokenView } from '../admin/roles-and-tokens.js';
-import { idOfHash } from './token.js';
+import type { AccessSnapshot, TokenView } from '../admin/roles-and-tokens.ts';
+import { idOfHash } from './token.ts';
 
 export const expiryText = (unixMs: number | null): string | null =>
   unixMs === null ? null : new Date(unixMs).toISOString();

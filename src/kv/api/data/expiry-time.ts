@@ -1,5 +1,5 @@
 /** Validates the Unix time at which a key is to expire, for the server, the client and imports alike. */
-import { MAX_EXPIRES_AT_MS } from '../limits/cluster-limits.js';
+import { MAX_EXPIRES_AT_MS } from '../limits/cluster-limits.ts';
 
 /**
  * Returns the rule that the time breaks, or null. Does not consult a clock: a retry must be as valid as the first

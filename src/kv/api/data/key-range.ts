@@ -1,8 +1,8 @@
 /** Converts keys and prefixes to ranges, and describes the cheapest way to list one. */
 
-import { hashTagEnd, slotOfKey } from '../../../shardctrl/model/slots.js';
-import type { WatchFilter } from '../watch/watch.js';
-import type { KeyRange } from './keys.js';
+import { hashTagEnd, slotOfKey } from '../../../shardctrl/model/slots.ts';
+import type { WatchFilter } from '../watch/watch.ts';
+import type { KeyRange } from './keys.ts';
 
 /** Returns the smallest byte string above all that start with `prefix`, or null if it is all 0xff. */
 export function prefixSuccessor(prefix: Buffer): Buffer | null {

@@ -1,9 +1,9 @@
 /** Requests that read, write and list keys, and their outcomes. */
-import type { Writer } from '../auth/audited-write.js';
-import type { Allowance } from '../limits/allowance.js';
-import type { ApiError } from '../result.js';
-import type { Span } from '../telemetry/tracing.js';
-import type { CounterBounds } from './counter.js';
+import type { Writer } from '../auth/audited-write.ts';
+import type { Allowance } from '../limits/allowance.ts';
+import type { ApiError } from '../result.ts';
+import type { Span } from '../telemetry/tracing.ts';
+import type { CounterBounds } from './counter.ts';
 
 /** The precondition of a write, from `If-Match` or `If-None-Match` (RFC 9110 section 13). */
 export type Condition =

@@ -6,8 +6,8 @@
  *   name := id scope               -- the owner's idempotency scope, which is empty without a token
  */
 
-import type { ApiError, Result } from '../result.js';
-import type { Idempotency, RequestContext } from './keys.js';
+import type { ApiError, Result } from '../result.ts';
+import type { Idempotency, RequestContext } from './keys.ts';
 
 const TTL_DIGITS = 12;
 export const LEASE_ID_DIGITS = 32;

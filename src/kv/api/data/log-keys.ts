@@ -2,10 +2,10 @@
  * The keys of a log. The key with the log's name is a counter that holds the last position. Each entry is stored under
  * that name, a slash and its position in 20 digits, so that entries sort by position.
  */
-import { hashTagEnd } from '../../../shardctrl/model/slots.js';
-import { MAX_KEY_BYTES } from '../limits/cluster-limits.js';
-import type { ApiError } from '../result.js';
-import type { KeyRange } from './keys.js';
+import { hashTagEnd } from '../../../shardctrl/model/slots.ts';
+import { MAX_KEY_BYTES } from '../limits/cluster-limits.ts';
+import type { ApiError } from '../result.ts';
+import type { KeyRange } from './keys.ts';
 
 const POSITION_DIGITS = 20;
 const MAX_LOG_BYTES = MAX_KEY_BYTES - 1 - POSITION_DIGITS;

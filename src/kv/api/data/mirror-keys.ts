@@ -5,7 +5,7 @@
  *   checkpoint := ".quorate/mirror/" prefix
  *   staged     := checkpoint 0x00 "staged/" set_number "/" part_number
  */
-import { hasPrefix } from './key-range.js';
+import { hasPrefix } from './key-range.ts';
 
 const ROOT = Buffer.from('.quorate/mirror/');
 const STAGED = Buffer.from('\0staged/');

@@ -3,8 +3,8 @@
  * all operations and has no default, so that a new one does not compile until each question has been answered for it.
  */
 
-import type { ApiError } from '../result.js';
-import type { OpName, TxnOp, WriteResult } from './keys.js';
+import type { ApiError } from '../result.ts';
+import type { OpName, TxnOp, WriteResult } from './keys.ts';
 
 /** The HTTP method of an operation that is sent alone. A POST names the operation in the query parameter `op`. */
 export const OP_METHODS = {

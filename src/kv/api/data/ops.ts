@@ -1,13 +1,13 @@
 /** The JSON form of operations and their results in batches and transactions. The schemas also serve OpenAPI. */
 import * as z from 'zod';
-import { component, type Infer, keyEncoding, named } from '../admin/schemas.js';
-import { ERRORS } from '../errors.js';
-import { CONTENT_TYPE, IDEMPOTENCY_KEY, MAX_EXPIRES_AT_MS, MAX_KEY_CHARS } from '../limits/cluster-limits.js';
-import { DURATION_PATTERN, DURATION_RULE } from '../text/duration.js';
-import { INT64_PATTERN } from './counter.js';
-import type { OpName } from './keys.js';
-import { LEASE_ID_TEXT } from './leases.js';
-import { OP_NAMES } from './op-traits.js';
+import { component, type Infer, keyEncoding, named } from '../admin/schemas.ts';
+import { ERRORS } from '../errors.ts';
+import { CONTENT_TYPE, IDEMPOTENCY_KEY, MAX_EXPIRES_AT_MS, MAX_KEY_CHARS } from '../limits/cluster-limits.ts';
+import { DURATION_PATTERN, DURATION_RULE } from '../text/duration.ts';
+import { INT64_PATTERN } from './counter.ts';
+import type { OpName } from './keys.ts';
+import { LEASE_ID_TEXT } from './leases.ts';
+import { OP_NAMES } from './op-traits.ts';
 
 const encoding = keyEncoding.optional().describe('Default: utf8');
 

@@ -2,8 +2,8 @@
  * Summarizes the keys of a range, so that a transaction can check that the range has not changed. Hashes are summed, so
  * the tallies of several shards add up to that of the whole range, however its keys are spread over them.
  */
-import { addHash, digestText, hashPair } from '../format/digest.js';
-import type { RangeCompare, Tally } from './keys.js';
+import { addHash, digestText, hashPair } from '../format/digest.ts';
+import type { RangeCompare, Tally } from './keys.ts';
 
 /** The feature level that comparisons of ranges need. */
 export const RANGE_LEVEL = 5;

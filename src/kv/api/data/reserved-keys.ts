@@ -5,7 +5,7 @@
  *
  *   reserved key := 0xff{1025} kind:u8 subject    -- only the subject determines the slot
  */
-import { MAX_KEY_BYTES } from '../limits/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../limits/cluster-limits.ts';
 
 /** The end of the users' keys. No bound of a list is greater. */
 export const RESERVED_START: Buffer = Buffer.alloc(MAX_KEY_BYTES + 1, 0xff);

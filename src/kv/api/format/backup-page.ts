@@ -3,13 +3,13 @@
  *
  *   page := (length:u32 page_record)*    -- see page-codec.ts
  */
-import { ByteReader, DecodeError } from '../../../raft/byte-reader.js';
-import { ByteWriter } from './byte-writer.js';
-import { addHash, digestText } from './digest.js';
-import { hashIdempotency, idempotencyExpires, setIdempotencyExpires } from './idempotency-codec.js';
-import { decodePageRecord, type PageRecord } from './page-codec.js';
-import { expiresOf, hashRecord, setExpires } from './record-codec.js';
-import { restoreFault, type StoredItem } from './restorable.js';
+import { ByteReader, DecodeError } from '../../../raft/byte-reader.ts';
+import { ByteWriter } from './byte-writer.ts';
+import { addHash, digestText } from './digest.ts';
+import { hashIdempotency, idempotencyExpires, setIdempotencyExpires } from './idempotency-codec.ts';
+import { decodePageRecord, type PageRecord } from './page-codec.ts';
+import { expiresOf, hashRecord, setExpires } from './record-codec.ts';
+import { restoreFault, type StoredItem } from './restorable.ts';
 
 export function joinRecords(records: readonly PageRecord[]): Buffer {
   const writer = new ByteWriter(records.reduce((bytes, { length }) => bytes + 4 + length, 0));

@@ -7,9 +7,9 @@
  * expired, so the later expiry identifies the newer record. Accessors expect a row that passed `idempotencyFault`.
  */
 
-import { crc32cOf } from '../../../crc.js';
-import type { WriteResult } from '../data/keys.js';
-import { hashPair } from './digest.js';
+import { crc32cOf } from '../../../crc.ts';
+import type { WriteResult } from '../data/keys.ts';
+import { hashPair } from './digest.ts';
 
 /** The result of a write, or that of a transaction, whose other fields the store defines. */
 export type RecordedResult = WriteResult | { readonly kind: 'committed' };

@@ -5,12 +5,12 @@
  *   queue   := the JSON array of the waiters, first one first
  */
 import * as z from 'zod';
-import { ByteReader, DecodeError } from '../../../raft/byte-reader.js';
-import type { KvRecord, LeaseMember } from '../data/keys.js';
-import { LEASE_NAME } from '../data/leases.js';
-import { RESERVED_START, Reserved, reservedKey, reservedKindOf, subjectOf } from '../data/reserved-keys.js';
-import { MAX_KEY_BYTES, MAX_LEASE_KEYS } from '../limits/cluster-limits.js';
-import { ByteWriter } from './byte-writer.js';
+import { ByteReader, DecodeError } from '../../../raft/byte-reader.ts';
+import type { KvRecord, LeaseMember } from '../data/keys.ts';
+import { LEASE_NAME } from '../data/leases.ts';
+import { RESERVED_START, Reserved, reservedKey, reservedKindOf, subjectOf } from '../data/reserved-keys.ts';
+import { MAX_KEY_BYTES, MAX_LEASE_KEYS } from '../limits/cluster-limits.ts';
+import { ByteWriter } from './byte-writer.ts';
 
 export const leaseKey = (lease: string): Buffer => reservedKey(Reserved.Lease, Buffer.from(lease));
 export const membersKey = (lease: string): Buffer => reservedKey(Reserved.Members, Buffer.from(lease));

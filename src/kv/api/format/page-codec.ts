@@ -10,18 +10,18 @@
  * Rows are copied verbatim, so their checksums protect them end to end.
  */
 
-import { asBuffer, ByteReader, DecodeError } from '../../../raft/byte-reader.js';
-import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import { isStoredKeyLength } from '../data/reserved-keys.js';
-import { CorruptStateError } from './corrupt-state-error.js';
+import { asBuffer, ByteReader, DecodeError } from '../../../raft/byte-reader.ts';
+import { slotOfKey } from '../../../shardctrl/model/slots.ts';
+import { isStoredKeyLength } from '../data/reserved-keys.ts';
+import { CorruptStateError } from './corrupt-state-error.ts';
 import {
   idempotencyFault,
   idempotencyId,
   idempotencySlot,
   isIdempotencyKey,
   parseIdempotencyId,
-} from './idempotency-codec.js';
-import { contentFault, recordFault, revisionOf, slotOf } from './record-codec.js';
+} from './idempotency-codec.ts';
+import { contentFault, recordFault, revisionOf, slotOf } from './record-codec.ts';
 
 const FORMAT = 1;
 const HEAD_BYTES = 5;

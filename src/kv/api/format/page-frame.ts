@@ -6,8 +6,8 @@
  * Two kinds of page use the head differently. In a lookup, `keys` is the number of requested keys that were read. In a
  * page of changes, the first `keys` records lack their large values, and the cursor is a log index in decimal.
  */
-import { joinRecords } from './backup-page.js';
-import type { PageRecord } from './page-codec.js';
+import { joinRecords } from './backup-page.ts';
+import type { PageRecord } from './page-codec.ts';
 
 const HEAD_BYTES = 6;
 const NO_CURSOR = Buffer.alloc(0);

@@ -4,10 +4,10 @@
  *   range   := start (0 | 1 end)    -- each bound is length:u16 bytes
  *   compare := range (0 | 1 | 2 count:u32 sum:16)    -- 0: has no key, 1: has a key
  */
-import { type ByteReader, DecodeError } from '../../../raft/byte-reader.js';
-import type { KeyRange, RangeCompare } from '../data/keys.js';
-import { RESERVED_START } from '../data/reserved-keys.js';
-import type { ByteWriter } from './byte-writer.js';
+import { type ByteReader, DecodeError } from '../../../raft/byte-reader.ts';
+import type { KeyRange, RangeCompare } from '../data/keys.ts';
+import { RESERVED_START } from '../data/reserved-keys.ts';
+import type { ByteWriter } from './byte-writer.ts';
 
 const HAS_TALLY = 2;
 const SUM_BYTES = 16;

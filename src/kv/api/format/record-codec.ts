@@ -10,11 +10,11 @@
  * own CRC32C, so overwriting or deleting a record need not checksum it. Accessors expect a row that passed `headFault`.
  */
 
-import { crc32cOf } from '../../../crc.js';
-import type { KvRecord } from '../data/keys.js';
-import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE, MAX_CONTENT_TYPE_BYTES } from './content-type.js';
-import { CorruptStateError } from './corrupt-state-error.js';
-import { hashPair } from './digest.js';
+import { crc32cOf } from '../../../crc.ts';
+import type { KvRecord } from '../data/keys.ts';
+import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE, MAX_CONTENT_TYPE_BYTES } from './content-type.ts';
+import { CorruptStateError } from './corrupt-state-error.ts';
+import { hashPair } from './digest.ts';
 
 const FORMAT = 1;
 const LEASED_FORMAT = 2;

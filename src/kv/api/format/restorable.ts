@@ -3,17 +3,17 @@
  * since the forger of a backup can compute them, and replicas rely on their rows once these are in the log.
  */
 import * as z from 'zod';
-import { boundedArray, shardId } from '../admin/schemas.js';
-import { INT64_PATTERN } from '../data/counter.js';
-import type { WriteResult } from '../data/keys.js';
-import { LEASE_NAME } from '../data/leases.js';
-import type { Refusal } from '../data/op-traits.js';
-import { isReserved } from '../data/reserved-keys.js';
-import { CONTENT_TYPE, MAX_STEP_KEYS, MAX_TXN_LIST_LENGTH, MAX_VALUE_BYTES } from '../limits/cluster-limits.js';
-import { recordedResult } from './idempotency-codec.js';
-import { isValidReserved } from './lease-codec.js';
-import type { PageItem } from './page-codec.js';
-import { decodeRecord } from './record-codec.js';
+import { boundedArray, shardId } from '../admin/schemas.ts';
+import { INT64_PATTERN } from '../data/counter.ts';
+import type { WriteResult } from '../data/keys.ts';
+import { LEASE_NAME } from '../data/leases.ts';
+import type { Refusal } from '../data/op-traits.ts';
+import { isReserved } from '../data/reserved-keys.ts';
+import { CONTENT_TYPE, MAX_STEP_KEYS, MAX_TXN_LIST_LENGTH, MAX_VALUE_BYTES } from '../limits/cluster-limits.ts';
+import { recordedResult } from './idempotency-codec.ts';
+import { isValidReserved } from './lease-codec.ts';
+import type { PageItem } from './page-codec.ts';
+import { decodeRecord } from './record-codec.ts';
 
 export type StoredItem = Exclude<PageItem, { kind: 'removed' }>;
 

@@ -1,5 +1,5 @@
 /** How a request accounts for the memory that it holds. See docs/design/overload.md. */
-import type { ApiError } from '../result.js';
+import type { ApiError } from '../result.ts';
 
 /**
  * Reservations up to this size are not counted. A connection runs one request at a time, so the connection limit bounds

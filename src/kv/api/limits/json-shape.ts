@@ -2,7 +2,7 @@
  * Bounds the structure of a JSON text before it is parsed. The size alone does not bound the cost: 4 MiB can hold a
  * million objects or fields, which take seconds and many times that memory to parse and validate.
  */
-import { MAX_CLUSTER_SHARDS } from './cluster-limits.js';
+import { MAX_CLUSTER_SHARDS } from './cluster-limits.ts';
 
 /** Well above the deepest valid body. */
 const MAX_DEPTH = 16;

@@ -1,6 +1,6 @@
 /** What nodes pass to each other in memory, without a log. See docs/design/redis.md. */
 import type * as z from 'zod';
-import type { Result } from '../result.js';
+import type { Result } from '../result.ts';
 
 /** Positions of iterations, for protocols whose cursors are too short to contain one. */
 export interface CursorStore {

@@ -1,8 +1,8 @@
 /** Reads the cluster status for the CLI and the console, so that both say the same. */
 
-import type { ClusterView } from '../admin/cluster.js';
-import type { Finding } from '../admin/findings.js';
-import { listText } from '../text/list.js';
+import type { ClusterView } from '../admin/cluster.ts';
+import type { Finding } from '../admin/findings.ts';
+import { listText } from '../text/list.ts';
 
 const MAX_FINDINGS_PER_CODE = 5;
 

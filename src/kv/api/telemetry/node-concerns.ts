@@ -1,7 +1,7 @@
 /** Decides which of a node's figures need attention, so that the console and the CLI highlight the same ones. */
 
-import type { NodeStats } from '../admin/monitoring.js';
-import { listText } from '../text/list.js';
+import type { NodeStats } from '../admin/monitoring.ts';
+import { listText } from '../text/list.ts';
 
 /** Exceeds the error of a clock sample. */
 export const CLOCK_WARNING_MS = 1_000;

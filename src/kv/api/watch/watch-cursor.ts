@@ -4,9 +4,9 @@
  *
  *   cursor := cluster "-" checksum "." newest_shard ("." shard "-" index ["-" skip])*
  */
-import { crc32c } from '../../../crc.js';
-import type { WatchFilter } from '../index.js';
-import { cursorPrefixOf } from './cursor-cluster.js';
+import { crc32c } from 'node:zlib';
+import type { WatchFilter } from '../index.ts';
+import { cursorPrefixOf } from './cursor-cluster.ts';
 
 const FORMAT = 1;
 const RADIX = 36;

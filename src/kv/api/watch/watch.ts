@@ -1,6 +1,6 @@
 /** Watch requests and their events. See docs/design/watch.md. */
-import type { ListedItem } from '../data/keys.js';
-import type { ApiError } from '../result.js';
+import type { ListedItem } from '../data/keys.ts';
+import type { ApiError } from '../result.ts';
 
 export interface WatchFilter {
   /** `tag` is a prefix that contains a whole hash tag. Its keys share a slot, so the watch needs only that slot's shard. */

@@ -3,9 +3,9 @@
  * read-modify-write cycle; a cycle abandoned after a failed precondition is recorded as failed.
  */
 import { z } from 'zod';
-import type { Operation, Outcome } from './history.js';
-import { mergeRetries } from './idempotent-retries.js';
-import { INVALID_STEP, type Model, type Prepared, type Step, type Task } from './model.js';
+import type { Operation, Outcome } from './history.ts';
+import { mergeRetries } from './idempotent-retries.ts';
+import { INVALID_STEP, type Model, type Prepared, type Step, type Task } from './model.ts';
 
 /** A list, interned as a trie node so that equal lists are identical objects. */
 export interface ListNode {

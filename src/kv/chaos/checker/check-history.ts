@@ -1,8 +1,8 @@
 /** Runs the linearizability and revision checks on a history of puts, gets and deletes. */
-import type { Operation } from './history.js';
-import { type CheckOptions, checkLinearizable } from './linearizability.js';
-import { registerModel } from './register-model.js';
-import { checkRevisions } from './revision-oracle.js';
+import type { Operation } from './history.ts';
+import { type CheckOptions, checkLinearizable } from './linearizability.ts';
+import { registerModel } from './register-model.ts';
+import { checkRevisions } from './revision-oracle.ts';
 
 /** Returns a failure report, or null if both checks pass. An undecided history counts as a failure. */
 export function checkHistory(history: readonly Operation[], options: CheckOptions = {}): string | null {

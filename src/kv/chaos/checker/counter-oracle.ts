@@ -3,7 +3,7 @@
  * ignores.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { Answer, Contradiction, Operation } from './history.js';
+import type { Answer, Contradiction, Operation } from './history.ts';
 
 /** Two responses to the same request and idempotency key. */
 export interface RepeatedWrite {

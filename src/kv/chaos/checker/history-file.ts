@@ -10,7 +10,7 @@
  * `if_none_match` is "*". `idempotency_key`, `version`, `created`, `reason` and `node` are optional.
  */
 import { z } from 'zod';
-import { type Condition, type Operation, type Outcome, validateOperation } from './history.js';
+import { type Condition, type Operation, type Outcome, validateOperation } from './history.ts';
 
 const FORMAT = 'quorate-history';
 const VERSION = 1;

@@ -3,7 +3,7 @@
  * response. All responses must agree. A history must not reuse an idempotency key beyond its ten-minute retention.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { Operation, Outcome } from './history.js';
+import type { Operation, Outcome } from './history.ts';
 
 export type MergeResult =
   | { readonly ok: true; readonly operations: readonly Operation[] }

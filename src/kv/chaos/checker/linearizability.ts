@@ -2,9 +2,9 @@
  * Checks linearizability key by key and explains violations. Prefixes of a linearizable history are linearizable, so
  * bisection finds the shortest failing prefix.
  */
-import { assertHistory, describeOperation, type Operation } from './history.js';
-import { type Model, type Prepared, plainTasks } from './model.js';
-import { type Blocked, type PartialOrder, type SearchResult, WglSearch } from './wgl-search.js';
+import { assertHistory, describeOperation, type Operation } from './history.ts';
+import { type Model, type Prepared, plainTasks } from './model.ts';
+import { type Blocked, type PartialOrder, type SearchResult, WglSearch } from './wgl-search.ts';
 
 export interface CheckOptions {
   /** Limit on model steps per key and prefix, beyond which the key is `too_large`. Default 2 million. */

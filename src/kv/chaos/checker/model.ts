@@ -2,7 +2,7 @@
  * The sequential specification that a history is checked against. A model describes one key, since a history is
  * linearizable if each key's history is (Herlihy and Wing 1990).
  */
-import type { Operation } from './history.js';
+import type { Operation } from './history.ts';
 
 export type Step<State> = { readonly ok: true; readonly state: State } | { readonly ok: false };
 

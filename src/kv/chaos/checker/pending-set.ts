@@ -1,5 +1,5 @@
 /** The operations not yet linearized, as Lowe's doubly linked list of call and return events in time order. */
-import type { Task } from './model.js';
+import type { Task } from './model.ts';
 
 export class PendingSet {
   /** Event 2i is the call of task i and 2i + 1 its return. `#head` is the sentinel of the circular list. */

@@ -7,9 +7,9 @@
  * be overwritten until all its reads are placed (`needs`).
  */
 
-import type { Operation, Outcome } from './history.js';
-import { mergeRetries } from './idempotent-retries.js';
-import type { Prepared, Task } from './model.js';
+import type { Operation, Outcome } from './history.ts';
+import { mergeRetries } from './idempotent-retries.ts';
+import type { Prepared, Task } from './model.ts';
 
 interface Observation {
   /** Earliest return time of a read of the value. */

@@ -5,9 +5,9 @@
  *
  * Record TTL expiry as an open delete conditional on the put's revision, called at the earliest expiry time.
  */
-import type { Condition, Operation, Outcome } from './history.js';
-import { INVALID_STEP, type Model, type Step } from './model.js';
-import { prepareRegister, writeRank } from './register-hints.js';
+import type { Condition, Operation, Outcome } from './history.ts';
+import { INVALID_STEP, type Model, type Step } from './model.ts';
+import { prepareRegister, writeRank } from './register-hints.ts';
 
 export interface RegisterState {
   readonly present: boolean;

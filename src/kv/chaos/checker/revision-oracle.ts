@@ -2,9 +2,9 @@
  * Checks that each key's revisions increase in real time and that each belongs to one write and one value. This is
  * weaker than linearizability, but needs no search and gives shorter reports.
  */
-import { describeOperation, type Operation } from './history.js';
-import { mergeRetries } from './idempotent-retries.js';
-import { groupByKey } from './linearizability.js';
+import { describeOperation, type Operation } from './history.ts';
+import { mergeRetries } from './idempotent-retries.ts';
+import { groupByKey } from './linearizability.ts';
 
 export type RevisionResult =
   | { readonly ok: true }

@@ -2,8 +2,8 @@
  * Detects stale scans, such as those served by a deposed leader or a former slot owner. A scan is not a snapshot, but
  * must show each key as it was at some instant during the scan.
  */
-import { type Contradiction, describeRequest, type Operation } from './history.js';
-import type { Scan } from './list-oracle.js';
+import { type Contradiction, describeRequest, type Operation } from './history.ts';
+import type { Scan } from './list-oracle.ts';
 
 /** Returns the first stale key of each scan that has one. Every put in `operations` must have a unique value. */
 export function checkScanFreshness<S extends Scan>(

@@ -2,10 +2,10 @@
  * Searches for a linearization of one key's operations: Wing and Gong 1993, with the cache of Lowe 2017, as in
  * Porcupine. The pruning rules and their reasons are in docs/design/checker.md.
  */
-import type { Operation } from './history.js';
-import type { Model, Task } from './model.js';
-import { PendingSet } from './pending-set.js';
-import { VisitedConfigurations } from './visited-configurations.js';
+import type { Operation } from './history.ts';
+import type { Model, Task } from './model.ts';
+import { PendingSet } from './pending-set.ts';
+import { VisitedConfigurations } from './visited-configurations.ts';
 
 export interface Blocked {
   readonly operation: Operation;

@@ -1,9 +1,9 @@
 /** Dependencies and helpers shared by membership operations. */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import type { ClusterMonitor } from '../monitor/cluster-monitor.js';
-import type { Journal } from '../monitor/journal.js';
-import { type AdminCall, callAdmin, type Outcome } from '../support/admin-call.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import type { ClusterMonitor } from '../monitor/cluster-monitor.ts';
+import type { Journal } from '../monitor/journal.ts';
+import { type AdminCall, callAdmin, type Outcome } from '../support/admin-call.ts';
 
 export interface AdminContext {
   /** Endpoints of the current nodes, including ones that are joining or leaving. */

@@ -2,11 +2,11 @@
  * Injects one fault at a time: inject, hold, heal, then wait for every shard to recover. It works in cycles, each of
  * which tries every nemesis once.
  */
-import type { AvailabilityProbe } from '../monitor/availability-probe.js';
-import { CUT_SHORT, familyOf } from '../monitor/journal.js';
-import type { ClusterContext, Nemesis } from '../nemeses/nemesis.js';
-import { GUARANTEES } from '../report/reach.js';
-import { sleep } from '../support/sleep.js';
+import type { AvailabilityProbe } from '../monitor/availability-probe.ts';
+import { CUT_SHORT, familyOf } from '../monitor/journal.ts';
+import type { ClusterContext, Nemesis } from '../nemeses/nemesis.ts';
+import { GUARANTEES } from '../report/reach.ts';
+import { sleep } from '../support/sleep.ts';
 
 const HOLD_MS = { min: 1_500, max: 3_500 } as const;
 const INTERVAL_MS = { min: 200, max: 800 } as const;

@@ -1,9 +1,9 @@
 /** Transfers a random shard's leadership. The API has no equivalent for the controller. */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import type { ClusterView, LeaderView } from '../../client/index.js';
-import { type AdminContext, callRandomNode, describeFailure } from './admin-context.js';
-import { votersOf } from './node-replacement.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import type { ClusterView, LeaderView } from '../../client/index.ts';
+import { type AdminContext, callRandomNode, describeFailure } from './admin-context.ts';
+import { votersOf } from './node-replacement.ts';
 
 /** Does nothing if no shard has another voter. */
 export async function transferLeader(ports: AdminContext, random: SeededRandom): Promise<void> {

@@ -3,10 +3,10 @@
  * replication factor.
  */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import type { MembersView } from '../../client/index.js';
-import type { FaultSpan } from '../monitor/journal.js';
-import { type AdminContext, callRandomNode } from './admin-context.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import type { MembersView } from '../../client/index.ts';
+import type { FaultSpan } from '../monitor/journal.ts';
+import { type AdminContext, callRandomNode } from './admin-context.ts';
 
 /** Prefix of `waits_for` during a manual change. */
 const MANUAL_CAUSE = 'requested by an operator';

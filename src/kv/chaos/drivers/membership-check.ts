@@ -1,8 +1,8 @@
 /** Checks group membership in a quiescent cluster. */
 
-import { controllerSize } from '../../../shardctrl/index.js';
-import type { ClusterView } from '../../client/index.js';
-import { votersOf } from './node-replacement.js';
+import { controllerSize } from '../../../shardctrl/index.ts';
+import type { ClusterView } from '../../client/index.ts';
+import { votersOf } from './node-replacement.ts';
 
 export interface Expected {
   /** Replication factor. */

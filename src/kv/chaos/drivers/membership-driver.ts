@@ -5,19 +5,19 @@
  * There is no deadline under faults; pending operations must finish in the recovery phase.
  */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import type { ClusterView } from '../../client/index.js';
-import type { ClusterMonitor } from '../monitor/cluster-monitor.js';
-import type { FaultSpan, Journal } from '../monitor/journal.js';
-import { sleep } from '../support/sleep.js';
-import type { Testbed } from '../testbed/testbed.js';
-import { type AdminContext, callRandomNode, describeFailure } from './admin-context.js';
-import type { BackgroundDriver } from './fault-driver.js';
-import { transferLeader } from './leader-transfer.js';
-import { ManualChanges } from './manual-changes.js';
-import type { MembershipProblems } from './membership-check.js';
-import { NO_VIEW, pollMembership } from './membership-poll.js';
-import { isMember, nextStep, type ReplacementState, type Step } from './node-replacement.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import type { ClusterView } from '../../client/index.ts';
+import type { ClusterMonitor } from '../monitor/cluster-monitor.ts';
+import type { FaultSpan, Journal } from '../monitor/journal.ts';
+import { sleep } from '../support/sleep.ts';
+import type { Testbed } from '../testbed/testbed.ts';
+import { type AdminContext, callRandomNode, describeFailure } from './admin-context.ts';
+import type { BackgroundDriver } from './fault-driver.ts';
+import { transferLeader } from './leader-transfer.ts';
+import { ManualChanges } from './manual-changes.ts';
+import type { MembershipProblems } from './membership-check.ts';
+import { NO_VIEW, pollMembership } from './membership-poll.ts';
+import { isMember, nextStep, type ReplacementState, type Step } from './node-replacement.ts';
 
 const POLL_MS = 250;
 /** Delay between steps. */

@@ -1,7 +1,7 @@
 /** Runs the membership check on each node's view of the cluster. */
-import type { ClusterView } from '../../client/index.js';
-import { callAdmin } from '../support/admin-call.js';
-import { checkMembership, type Expected, type MembershipProblems, mergeReports } from './membership-check.js';
+import type { ClusterView } from '../../client/index.ts';
+import { callAdmin } from '../support/admin-call.ts';
+import { checkMembership, type Expected, type MembershipProblems, mergeReports } from './membership-check.ts';
 
 interface NodeEndpoint {
   readonly id: string;

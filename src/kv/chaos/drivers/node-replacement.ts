@@ -1,5 +1,5 @@
 /** Pure state machine that picks the next step of a rolling node replacement. */
-import type { ClusterView } from '../../client/index.js';
+import type { ClusterView } from '../../client/index.ts';
 
 type Shard = ClusterView['shards'][number];
 

@@ -1,12 +1,12 @@
 /** The `reshard` nemesis on a local cluster. Runs split, merge and copy plans one at a time, alongside other faults. */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import { formatSlots, SLOT_COUNT, subtractSlots } from '../../../shardctrl/index.js';
-import { slotsOfShard } from '../monitor/cluster-monitor.js';
-import { slotOf } from '../nemeses/aim.js';
-import type { FaultContext } from '../nemeses/nemesis.js';
-import { sleep } from '../support/sleep.js';
-import type { BackgroundDriver } from './fault-driver.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import { formatSlots, SLOT_COUNT, subtractSlots } from '../../../shardctrl/index.ts';
+import { slotsOfShard } from '../monitor/cluster-monitor.ts';
+import { slotOf } from '../nemeses/aim.ts';
+import type { FaultContext } from '../nemeses/nemesis.ts';
+import { sleep } from '../support/sleep.ts';
+import type { BackgroundDriver } from './fault-driver.ts';
 
 const MAX_SHARDS = 4;
 const MAX_MOVED_SLOTS = 500;

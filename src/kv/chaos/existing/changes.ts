@@ -2,17 +2,17 @@
  * The nemeses `reshard` and `members` on an existing cluster. They make small changes that can be undone exactly: no
  * original shard is ever retired, because it would return under another id.
  */
-import { countSlots, formatSlots, intersectSlots } from '../../../shardctrl/index.js';
-import { type QuorateClient, QuorateError } from '../../client/index.js';
-import type { AdminContext } from '../drivers/admin-context.js';
-import { transferLeader } from '../drivers/leader-transfer.js';
-import { slotsOfShard } from '../monitor/cluster-monitor.js';
-import type { Plans } from '../monitor/plans.js';
-import { slotOf } from '../nemeses/aim.js';
-import type { ClusterContext } from '../nemeses/nemesis.js';
-import { sleep } from '../support/sleep.js';
-import { returnSlots } from './undo.js';
-import type { UndoLog } from './undo-log.js';
+import { countSlots, formatSlots, intersectSlots } from '../../../shardctrl/index.ts';
+import { type QuorateClient, QuorateError } from '../../client/index.ts';
+import type { AdminContext } from '../drivers/admin-context.ts';
+import { transferLeader } from '../drivers/leader-transfer.ts';
+import { slotsOfShard } from '../monitor/cluster-monitor.ts';
+import type { Plans } from '../monitor/plans.ts';
+import { slotOf } from '../nemeses/aim.ts';
+import type { ClusterContext } from '../nemeses/nemesis.ts';
+import { sleep } from '../support/sleep.ts';
+import { returnSlots } from './undo.ts';
+import type { UndoLog } from './undo-log.ts';
 
 /** The most slots that a move takes from their shard. */
 export const MAX_MOVED_SLOTS = 64;

@@ -5,7 +5,7 @@
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
-import { InputError } from '../support/input-error.js';
+import { InputError } from '../support/input-error.ts';
 
 const FILE = 'cleanup.json';
 const DONE_FILE = 'cleanup.done';

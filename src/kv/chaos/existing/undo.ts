@@ -1,11 +1,11 @@
 /** Undoes what a run has changed in an existing cluster. Every step reads the current state first, so it can be repeated. */
-import { countSlots, formatSlots, includesSlots, intersectSlots } from '../../../shardctrl/index.js';
-import { hasCode } from '../../client/errors.js';
-import type { MapView, QuorateClient } from '../../client/index.js';
-import { slotsOfShard } from '../monitor/cluster-monitor.js';
-import { isOver, type Plans } from '../monitor/plans.js';
-import { sleep } from '../support/sleep.js';
-import type { UndoLog } from './undo-log.js';
+import { countSlots, formatSlots, includesSlots, intersectSlots } from '../../../shardctrl/index.ts';
+import { hasCode } from '../../client/errors.ts';
+import type { MapView, QuorateClient } from '../../client/index.ts';
+import { slotsOfShard } from '../monitor/cluster-monitor.ts';
+import { isOver, type Plans } from '../monitor/plans.ts';
+import { sleep } from '../support/sleep.ts';
+import type { UndoLog } from './undo-log.ts';
 
 const MAX_PLANS = 5;
 /** Gives a write that was still in flight the time to arrive, so that the next deletion finds its key. */

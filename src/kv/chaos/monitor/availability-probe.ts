@@ -3,11 +3,11 @@
  * through all other nodes, and any success counts, so the result does not depend on the choice of node.
  */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import { codeOf, keyPath, rawRequest } from '../support/raw-http.js';
-import { sleep } from '../support/sleep.js';
-import { type ClusterMonitor, type MonitoredShard, slotsOfShard } from './cluster-monitor.js';
-import { keysOfSlots } from './slot-keys.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import { codeOf, keyPath, rawRequest } from '../support/raw-http.ts';
+import { sleep } from '../support/sleep.ts';
+import { type ClusterMonitor, type MonitoredShard, slotsOfShard } from './cluster-monitor.ts';
+import { keysOfSlots } from './slot-keys.ts';
 
 const INTERVAL_MS = 200;
 const SERVER_TIMEOUT_MS = 1_500;

@@ -1,7 +1,7 @@
 /** Computes per-shard availability and outages from probe samples. */
 
-import type { Sample } from './availability-probe.js';
-import type { FaultSpan } from './journal.js';
+import type { Sample } from './availability-probe.ts';
+import type { FaultSpan } from './journal.ts';
 
 export interface Gap {
   readonly shard: string;

@@ -1,11 +1,11 @@
 /** Polls all nodes for the shard map and leaders. Ignores older epochs and terms, which partitioned nodes report. */
 
-import { NO_SLOTS, parseSlots, type SlotRanges } from '../../../shardctrl/index.js';
-import { withoutLogin } from '../../api/text/url.js';
-import type { ClusterView } from '../../client/index.js';
-import { jsonOf, rawRequest } from '../support/raw-http.js';
-import { sleep } from '../support/sleep.js';
-import type { Journal } from './journal.js';
+import { NO_SLOTS, parseSlots, type SlotRanges } from '../../../shardctrl/index.ts';
+import { withoutLogin } from '../../api/text/url.ts';
+import type { ClusterView } from '../../client/index.ts';
+import { jsonOf, rawRequest } from '../support/raw-http.ts';
+import { sleep } from '../support/sleep.ts';
+import type { Journal } from './journal.ts';
 
 const INTERVAL_MS = 1_000;
 const REQUEST_TIMEOUT_MS = 1_000;

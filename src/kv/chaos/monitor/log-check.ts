@@ -2,9 +2,9 @@
  * The check `raft`, which reads the nodes' logs for two things that no client may notice. The cluster rebuilds a replica
  * that has stopped, so a bug that corrupts replicas or trips their assertions would otherwise pass for a short outage.
  */
-import { sleep } from '../support/sleep.js';
-import type { LogLine, NodeLogs } from '../testbed/node-logs.js';
-import type { Journal } from './journal.js';
+import { sleep } from '../support/sleep.ts';
+import type { LogLine, NodeLogs } from '../testbed/node-logs.ts';
+import type { Journal } from './journal.ts';
 
 const POLL_MS = 500;
 const REPLICA_FAILED = /^replica .*(has stopped|was not started):/;

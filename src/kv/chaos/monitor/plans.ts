@@ -1,9 +1,9 @@
 /** Starts reshard plans, one at a time, and records each in the journal until it ends. */
 
-import type { ReshardOptions } from '../../client/index.js';
-import { OutcomeUnknown, type PlanView, type QuorateClient, QuorateError } from '../../client/index.js';
-import { sleep } from '../support/sleep.js';
-import type { FaultSpan, Journal } from './journal.js';
+import type { ReshardOptions } from '../../client/index.ts';
+import { OutcomeUnknown, type PlanView, type QuorateClient, QuorateError } from '../../client/index.ts';
+import { sleep } from '../support/sleep.ts';
+import type { FaultSpan, Journal } from './journal.ts';
 
 const POLL_MS = 250;
 const MAX_SLOTS_LENGTH = 30;

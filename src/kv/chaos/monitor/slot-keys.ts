@@ -1,5 +1,5 @@
 /** Finds a key for every slot, so that probes can target a shard. */
-import { SLOT_COUNT, slotOfKey } from '../../../shardctrl/index.js';
+import { SLOT_COUNT, slotOfKey } from '../../../shardctrl/index.ts';
 
 /** Returns keys indexed by slot, found by brute force. */
 export function keysOfSlots(prefix: string): readonly string[] {

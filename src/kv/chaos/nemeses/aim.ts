@@ -1,12 +1,12 @@
 /** Steps that the aimed faults share. Like an operator, they find their targets through the admin API. */
-import { containsSlot, slotOfKey } from '../../../shardctrl/index.js';
-import type { MembersView, OkToStopView } from '../../client/index.js';
-import { type MonitoredShard, slotsOfShard } from '../monitor/cluster-monitor.js';
-import { bothWays } from '../network/links.js';
-import { callAdmin } from '../support/admin-call.js';
-import { sleep } from '../support/sleep.js';
-import { probe } from '../testbed/process-cluster.js';
-import type { ClusterContext, FaultContext } from './nemesis.js';
+import { containsSlot, slotOfKey } from '../../../shardctrl/index.ts';
+import type { MembersView, OkToStopView } from '../../client/index.ts';
+import { type MonitoredShard, slotsOfShard } from '../monitor/cluster-monitor.ts';
+import { bothWays } from '../network/links.ts';
+import { callAdmin } from '../support/admin-call.ts';
+import { sleep } from '../support/sleep.ts';
+import { probe } from '../testbed/process-cluster.ts';
+import type { ClusterContext, FaultContext } from './nemesis.ts';
 
 /** Enough for an election, or a small move over slow links. */
 const WRITE_LIMIT_MS = 20_000;
@@ -146,8 +146,5 @@ export async function metricOf(
 
 /** Returns a signal that aborts after the time, or when the run ends. */
 export function within({ signal }: ClusterContext, limitMs: number): AbortSignal {
-  // On Node.js 20, a timeout that only `AbortSignal.any` refers to can be garbage collected before it fires.
-  const limit = new AbortController();
-  void sleep(limitMs, signal).then(() => limit.abort());
-  return limit.signal;
+  return AbortSignal.any([signal, AbortSignal.timeout(Math.ceil(limitMs))]);
 }

@@ -1,6 +1,6 @@
 /** Shifts wall clocks far ahead, and then back past the right time. Neither may shorten a TTL or a lease. */
-import { sleep } from '../support/sleep.js';
-import { drawVictims, type Nemesis, names } from './nemesis.js';
+import { sleep } from '../support/sleep.ts';
+import { drawVictims, type Nemesis, names } from './nemesis.ts';
 
 /** The longer offset exceeds every TTL of the workloads. A node may treat a small jump differently from a large one. */
 const OFFSETS_S = [[2, 5, 60], [5_000_000], [-2, -60, -3_600, -5_000_000]];

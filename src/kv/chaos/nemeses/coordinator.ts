@@ -3,11 +3,11 @@
  * or on none. A coordinator that is killed leaves that to the shards. One that survives must also handle a decision of
  * which it cannot know whether it has been committed.
  */
-import { bothWays, type Direction, toward } from '../network/links.js';
-import { sleep } from '../support/sleep.js';
-import { moveLeader, owns, whenCanStop } from './aim.js';
-import type { Fault, FaultContext, Nemesis } from './nemesis.js';
-import { crash } from './power-cut.js';
+import { bothWays, type Direction, toward } from '../network/links.ts';
+import { sleep } from '../support/sleep.ts';
+import { moveLeader, owns, whenCanStop } from './aim.ts';
+import type { Fault, FaultContext, Nemesis } from './nemesis.ts';
+import { crash } from './power-cut.ts';
 
 const CLIENTS = 32;
 /** On slow links, the coordinator's last messages are still on their way when it dies, and are lost with it. */

@@ -16,14 +16,14 @@ import {
   writeSync,
 } from 'node:fs';
 import { join, relative } from 'node:path';
-import type { SeededRandom } from '../../../seeded-random.js';
-import type { ClusterView } from '../../client/index.js';
-import { bothWays } from '../network/links.js';
-import { callAdmin } from '../support/admin-call.js';
-import { sleep } from '../support/sleep.js';
-import { probe } from '../testbed/process-cluster.js';
-import { gatherLeaders, overwrite, readAll, sampleKeys, whenCanStop, within } from './aim.js';
-import type { FaultContext, Nemesis } from './nemesis.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import type { ClusterView } from '../../client/index.ts';
+import { bothWays } from '../network/links.ts';
+import { callAdmin } from '../support/admin-call.ts';
+import { sleep } from '../support/sleep.ts';
+import { probe } from '../testbed/process-cluster.ts';
+import { gatherLeaders, overwrite, readAll, sampleKeys, whenCanStop, within } from './aim.ts';
+import type { FaultContext, Nemesis } from './nemesis.ts';
 
 const FLIPS = 16;
 const TRUNCATED_BYTES = 32 * 1024;

@@ -1,8 +1,8 @@
 /** Adds latency, packet loss and connection resets to links. */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import { bothWays, type LinkConditions } from '../network/links.js';
-import type { Nemesis } from './nemesis.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import { bothWays, type LinkConditions } from '../network/links.ts';
+import type { Nemesis } from './nemesis.ts';
 
 /** Slow links widen every race between clients, so they all send without a pause. */
 const RUSH_MS = 2_500;

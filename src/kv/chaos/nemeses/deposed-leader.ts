@@ -3,10 +3,10 @@
  * without confirming its majority then returns an old value. A random partition hardly ever shows this, because the old
  * leader steps down before a new one is elected.
  */
-import { sleep } from '../support/sleep.js';
-import { freeze, overwrite, readAll, sampleKeys } from './aim.js';
-import { underLoad } from './load.js';
-import type { Nemesis } from './nemesis.js';
+import { sleep } from '../support/sleep.ts';
+import { freeze, overwrite, readAll, sampleKeys } from './aim.ts';
+import { underLoad } from './load.ts';
+import type { Nemesis } from './nemesis.ts';
 
 /** Lets the reads reach the socket buffers of the paused node. */
 const QUEUE_MS = 50;

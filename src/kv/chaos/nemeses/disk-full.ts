@@ -1,5 +1,5 @@
 /** Fills one node's disk, then frees the space. */
-import type { Nemesis } from './nemesis.js';
+import type { Nemesis } from './nemesis.ts';
 
 export const DISK_FULL: Nemesis = {
   name: 'disk-full',

@@ -1,8 +1,8 @@
 /** Stalls disks, so that their syncs do not finish. */
-import { sleep } from '../support/sleep.js';
-import { drawGroup, owns, whenCanStop } from './aim.js';
-import { underLoad } from './load.js';
-import { type Nemesis, names } from './nemesis.js';
+import { sleep } from '../support/sleep.ts';
+import { drawGroup, owns, whenCanStop } from './aim.ts';
+import { underLoad } from './load.ts';
+import { type Nemesis, names } from './nemesis.ts';
 
 const KEYS = 4;
 /** A wrong acknowledgement comes within milliseconds. */

@@ -4,10 +4,10 @@
  * milliseconds, so hardly any read reaches a former owner. Pausing the node does not work either: the move waits for it
  * for seconds, and it then receives the new map before it routes a read.
  */
-import { toward } from '../network/links.js';
-import { sleep } from '../support/sleep.js';
-import { moveLeader, overwrite, readAll, routeOf, slotOf } from './aim.js';
-import type { FaultContext, Nemesis } from './nemesis.js';
+import { toward } from '../network/links.ts';
+import { sleep } from '../support/sleep.ts';
+import { moveLeader, overwrite, readAll, routeOf, slotOf } from './aim.ts';
+import type { FaultContext, Nemesis } from './nemesis.ts';
 
 /** Below the election timeout, so that the lagging node stays a working member. */
 const LAG_MS = { follower: 500, controller: 300 };

@@ -1,6 +1,6 @@
 /** Kills one node, a majority or all nodes with SIGKILL, then restarts them. */
-import type { Testbed } from '../testbed/testbed.js';
-import { drawVictims, type Fault, type Nemesis, names } from './nemesis.js';
+import type { Testbed } from '../testbed/testbed.ts';
+import { drawVictims, type Fault, type Nemesis, names } from './nemesis.ts';
 
 /** Sends the signals before it returns its promise. */
 export async function kill(testbed: Testbed, victims: readonly string[]): Promise<Fault> {

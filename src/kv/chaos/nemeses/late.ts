@@ -2,10 +2,10 @@
  * Holds the messages between a node and the others for less than an election timeout, while writes with a short timeout
  * go through that node. The leaders keep their roles, so they are still able to apply what arrives late.
  */
-import { bothWays, toward } from '../network/links.js';
-import { sleep } from '../support/sleep.js';
-import { gatherLeaders, readAll, sampleKeys } from './aim.js';
-import type { FaultContext, Nemesis } from './nemesis.js';
+import { bothWays, toward } from '../network/links.ts';
+import { sleep } from '../support/sleep.ts';
+import { gatherLeaders, readAll, sampleKeys } from './aim.ts';
+import type { FaultContext, Nemesis } from './nemesis.ts';
 
 const TIMEOUT_MS = 200;
 /** Lets the held messages arrive, and the leaders apply them. */

@@ -1,14 +1,14 @@
 /** Corrupts the tables of a running node, which must stop the replica instead of returning what it reads there. */
 import { statSync } from 'node:fs';
 import { join, relative } from 'node:path';
-import type { CompactionView } from '../../client/index.js';
-import { toward } from '../network/links.js';
-import { callAdmin } from '../support/admin-call.js';
-import { sleep } from '../support/sleep.js';
-import { metricOf, within } from './aim.js';
-import { DECIDING_MS, duringCommits, findCoordinator } from './coordinator.js';
-import { filesBelow, flipBytes, repair } from './damage.js';
-import type { FaultContext, Nemesis } from './nemesis.js';
+import type { CompactionView } from '../../client/index.ts';
+import { toward } from '../network/links.ts';
+import { callAdmin } from '../support/admin-call.ts';
+import { sleep } from '../support/sleep.ts';
+import { metricOf, within } from './aim.ts';
+import { DECIDING_MS, duringCommits, findCoordinator } from './coordinator.ts';
+import { filesBelow, flipBytes, repair } from './damage.ts';
+import type { FaultContext, Nemesis } from './nemesis.ts';
 
 const POLL_MS = 50;
 /** A block of a table has 4 KiB before its compression. */

@@ -2,9 +2,9 @@
  * Puts the cluster under load for the moment of a fault. On loopback a request takes a millisecond, and the clients pause
  * between their requests to leave the nodes some CPU time. A fault at a random moment would so meet hardly any request.
  */
-import { bothWays } from '../network/links.js';
-import { sleep } from '../support/sleep.js';
-import type { FaultContext, Nemesis } from './nemesis.js';
+import { bothWays } from '../network/links.ts';
+import { sleep } from '../support/sleep.ts';
+import type { FaultContext, Nemesis } from './nemesis.ts';
 
 const LINK_DELAY_MS = 30;
 const RAMP_UP_MS = { min: 250, max: 500 } as const;

@@ -2,17 +2,17 @@
  * Starts a move, waits until it is in a given phase, and then crashes or freezes the leader of its source, of its
  * destination or of the controller. A cutover takes some tens of milliseconds, so a random fault hardly ever meets one.
  */
-import { formatSlots, intersectSlots, type SlotRanges, slotsOf } from '../../../shardctrl/index.js';
-import type { PlanView } from '../../client/index.js';
-import { slotsOfShard } from '../monitor/cluster-monitor.js';
-import { bothWays } from '../network/links.js';
-import { callAdmin } from '../support/admin-call.js';
-import { codeOf, keyPath, rawRequest } from '../support/raw-http.js';
-import { sleep } from '../support/sleep.js';
-import { freeze, moveLeader, routeOf, slotOf, within } from './aim.js';
-import { delayLinks } from './load.js';
-import { type Fault, type FaultContext, healAll, type Nemesis } from './nemesis.js';
-import { crash } from './power-cut.js';
+import { formatSlots, intersectSlots, type SlotRanges, slotsOf } from '../../../shardctrl/index.ts';
+import type { PlanView } from '../../client/index.ts';
+import { slotsOfShard } from '../monitor/cluster-monitor.ts';
+import { bothWays } from '../network/links.ts';
+import { callAdmin } from '../support/admin-call.ts';
+import { codeOf, keyPath, rawRequest } from '../support/raw-http.ts';
+import { sleep } from '../support/sleep.ts';
+import { freeze, moveLeader, routeOf, slotOf, within } from './aim.ts';
+import { delayLinks } from './load.ts';
+import { type Fault, type FaultContext, healAll, type Nemesis } from './nemesis.ts';
+import { crash } from './power-cut.ts';
 
 const ROLES = {
   source: "the source's leader",

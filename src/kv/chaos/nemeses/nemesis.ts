@@ -1,13 +1,13 @@
 /** A nemesis injects and heals one kind of fault. Register new ones in `registry.ts`. */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import type { QuorateClient } from '../../client/index.js';
-import type { ClusterMonitor } from '../monitor/cluster-monitor.js';
-import type { Journal } from '../monitor/journal.js';
-import type { Plans } from '../monitor/plans.js';
-import type { Testbed } from '../testbed/testbed.js';
-import type { Pace } from '../workloads/pace.js';
-import type { AimedRequests } from '../workloads/workload.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import type { QuorateClient } from '../../client/index.ts';
+import type { ClusterMonitor } from '../monitor/cluster-monitor.ts';
+import type { Journal } from '../monitor/journal.ts';
+import type { Plans } from '../monitor/plans.ts';
+import type { Testbed } from '../testbed/testbed.ts';
+import type { Pace } from '../workloads/pace.ts';
+import type { AimedRequests } from '../workloads/workload.ts';
 
 /** Something that not every machine or network mode can do. */
 export type Capability = 'small disks' | 'ext4 disks' | 'fake clocks' | 'shaped links';

@@ -2,9 +2,9 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFileSync, closeSync, openSync } from 'node:fs';
-import { sleep } from '../support/sleep.js';
-import { canStop } from './aim.js';
-import { type ClusterContext, drawVictims, type Nemesis } from './nemesis.js';
+import { sleep } from '../support/sleep.ts';
+import { canStop } from './aim.ts';
+import { type ClusterContext, drawVictims, type Nemesis } from './nemesis.ts';
 
 const WAIT_MS = 2_000;
 const COMMAND_LIMIT_MS = 300_000;

@@ -1,10 +1,10 @@
 /** Takes one node away in the two ways that are part of normal operation. The cluster must serve everything meanwhile. */
-import { QuorateError } from '../../client/index.js';
-import { sleep } from '../support/sleep.js';
-import { sampleKeys, whenCanStop } from './aim.js';
-import { underLoad } from './load.js';
-import { drawVictims, type FaultContext, type Nemesis } from './nemesis.js';
-import { crash } from './power-cut.js';
+import { QuorateError } from '../../client/index.ts';
+import { sleep } from '../support/sleep.ts';
+import { sampleKeys, whenCanStop } from './aim.ts';
+import { underLoad } from './load.ts';
+import { drawVictims, type FaultContext, type Nemesis } from './nemesis.ts';
+import { crash } from './power-cut.ts';
 
 /** After 10 s, the others treat a node as down, and drop what they knew about it. */
 const DOWN_MS = 11_000;

@@ -2,13 +2,13 @@
  * Two faults at once: a node crashes during the election or the recovery that another fault has caused. With one fault
  * at a time, every election and every snapshot would run undisturbed. `move.ts` does the same for a cutover.
  */
-import { bothWays } from '../network/links.js';
-import { keyPath, rawRequest } from '../support/raw-http.js';
-import { sleep } from '../support/sleep.js';
-import { drawGroup, type Group, gatherLeaders, metricOf, owns, whenCanStop, within } from './aim.js';
-import { delayLinks } from './load.js';
-import { type Fault, type FaultContext, healAll, type Nemesis } from './nemesis.js';
-import { crash } from './power-cut.js';
+import { bothWays } from '../network/links.ts';
+import { keyPath, rawRequest } from '../support/raw-http.ts';
+import { sleep } from '../support/sleep.ts';
+import { drawGroup, type Group, gatherLeaders, metricOf, owns, whenCanStop, within } from './aim.ts';
+import { delayLinks } from './load.ts';
+import { type Fault, type FaultContext, healAll, type Nemesis } from './nemesis.ts';
+import { crash } from './power-cut.ts';
 
 /** Slow links stretch a snapshot, so that the second fault arrives within it. */
 const LINK_DELAY_MS = 60;

@@ -1,8 +1,8 @@
 /** Symmetric and asymmetric network partitions. */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import { bothWays, type Direction, directionName } from '../network/links.js';
-import { drawVictims, type Nemesis, names } from './nemesis.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import { bothWays, type Direction, directionName } from '../network/links.ts';
+import { drawVictims, type Nemesis, names } from './nemesis.ts';
 
 export interface Shape {
   readonly what: string;

@@ -1,10 +1,10 @@
 /** Cuts the power of one node or of all: their file systems lose whatever was not synced. */
-import { sleep } from '../support/sleep.js';
-import type { Testbed } from '../testbed/testbed.js';
-import { whenCanStop } from './aim.js';
-import { kill } from './kill.js';
-import { underLoad } from './load.js';
-import { drawVictims, type Fault, type FaultContext, type Nemesis, names } from './nemesis.js';
+import { sleep } from '../support/sleep.ts';
+import type { Testbed } from '../testbed/testbed.ts';
+import { whenCanStop } from './aim.ts';
+import { kill } from './kill.ts';
+import { underLoad } from './load.ts';
+import { drawVictims, type Fault, type FaultContext, type Nemesis, names } from './nemesis.ts';
 
 const MAX_SHARDS_TO_SPLIT = 3;
 const MAX_RESHARD_DELAY_MS = 800;

@@ -1,25 +1,25 @@
 /** Registry of nemeses. */
-import { familyOf, matchesName } from '../monitor/journal.js';
-import { CLOCKS } from './clock.js';
-import { COORDINATORS } from './coordinator.js';
-import { DAMAGES } from './damage.js';
-import { DEGRADED_LINKS } from './degraded-links.js';
-import { DEPOSED_LEADER } from './deposed-leader.js';
-import { DISK_FULL } from './disk-full.js';
-import { DISK_STALLS } from './disk-stall.js';
-import { FORMER_OWNERS } from './former-owner.js';
-import { KILLS } from './kill.js';
-import { LATE_MESSAGES } from './late.js';
-import { LIVE_CORRUPTION } from './live-corruption.js';
-import { loaded } from './load.js';
-import { CUTOVER_OVERLAP, MOVES, SLOW_CUTOVER } from './move.js';
-import type { Background, Nemesis } from './nemesis.js';
-import { OUTAGES } from './outage.js';
-import { OVERLAPS } from './overlap.js';
-import { PARTITIONS } from './partition.js';
-import { POWER_CUTS } from './power-cut.js';
-import { ROTATION } from './rotation.js';
-import { STOPS } from './stop.js';
+import { familyOf, matchesName } from '../monitor/journal.ts';
+import { CLOCKS } from './clock.ts';
+import { COORDINATORS } from './coordinator.ts';
+import { DAMAGES } from './damage.ts';
+import { DEGRADED_LINKS } from './degraded-links.ts';
+import { DEPOSED_LEADER } from './deposed-leader.ts';
+import { DISK_FULL } from './disk-full.ts';
+import { DISK_STALLS } from './disk-stall.ts';
+import { FORMER_OWNERS } from './former-owner.ts';
+import { KILLS } from './kill.ts';
+import { LATE_MESSAGES } from './late.ts';
+import { LIVE_CORRUPTION } from './live-corruption.ts';
+import { loaded } from './load.ts';
+import { CUTOVER_OVERLAP, MOVES, SLOW_CUTOVER } from './move.ts';
+import type { Background, Nemesis } from './nemesis.ts';
+import { OUTAGES } from './outage.ts';
+import { OVERLAPS } from './overlap.ts';
+import { PARTITIONS } from './partition.ts';
+import { POWER_CUTS } from './power-cut.ts';
+import { ROTATION } from './rotation.ts';
+import { STOPS } from './stop.ts';
 
 export const NEMESES: readonly Nemesis[] = [
   ...[...KILLS, ...STOPS, ...PARTITIONS].map(loaded),

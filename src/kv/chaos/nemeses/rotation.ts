@@ -2,10 +2,10 @@
  * Cuts off one node after another, each time the leader of all shards, while the previous one returns. Every election is
  * then between a replica that has all writes and one that lacks some, or has entries that were never committed.
  */
-import { bothWays } from '../network/links.js';
-import { gatherLeaders, overwrite, readAll, sampleKeys, whenCanStop } from './aim.js';
-import { underLoad } from './load.js';
-import { type Nemesis, names } from './nemesis.js';
+import { bothWays } from '../network/links.ts';
+import { gatherLeaders, overwrite, readAll, sampleKeys, whenCanStop } from './aim.ts';
+import { underLoad } from './load.ts';
+import { type Nemesis, names } from './nemesis.ts';
 
 const ELECTIONS = 4;
 

@@ -1,5 +1,5 @@
 /** Pauses processes with SIGSTOP and resumes them with SIGCONT. */
-import { drawVictims, type Nemesis, names } from './nemesis.js';
+import { drawVictims, type Nemesis, names } from './nemesis.ts';
 
 const nemesis = (variant: string, description: string, share: (nodes: number) => number): Nemesis => ({
   name: `stop:${variant}`,

@@ -3,7 +3,7 @@
  * them.
  */
 import type { Socket } from 'node:net';
-import type { LinkConditions } from './links.js';
+import type { LinkConditions } from './links.ts';
 
 /** Buffer limit, above which the sender gets backpressure. */
 const MAX_HELD_BYTES = 256 * 1024;

@@ -6,8 +6,8 @@
  * connections, without a firewall. Delay and loss need netem.
  */
 import { mkdirSync } from 'node:fs';
-import { command, succeeds } from '../support/commands.js';
-import type { NodeAddresses, NodeLaunch } from '../testbed/process-cluster.js';
+import { command, succeeds } from '../support/commands.ts';
+import type { NodeAddresses, NodeLaunch } from '../testbed/process-cluster.ts';
 import {
   type Direction,
   directionName,
@@ -16,7 +16,7 @@ import {
   type LinkConditions,
   type Links,
   touches,
-} from './links.js';
+} from './links.ts';
 
 const BRIDGE = 'chaos0';
 /** Reserved for testing by RFC 2544. */

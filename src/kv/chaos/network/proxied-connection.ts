@@ -3,9 +3,9 @@
  * handshake, which it forwards unchanged.
  */
 import { connect, type Socket } from 'node:net';
-import { decodeHello, HandshakeReader } from '../../../raft/index.js';
-import { BytePipe } from './byte-pipe.js';
-import type { Direction, LinkConditions } from './links.js';
+import { decodeHello, HandshakeReader } from '../../../raft/index.ts';
+import { BytePipe } from './byte-pipe.ts';
+import type { Direction, LinkConditions } from './links.ts';
 
 export interface ProxiedPorts {
   /** The node behind this proxy. */

@@ -1,6 +1,6 @@
 /** Links built from in-process TCP proxies, one per host. Each node advertises its proxy's address. */
 import { createServer, type Server } from 'node:net';
-import type { SeededRandom } from '../../../seeded-random.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
 import {
   type Direction,
   directionName,
@@ -9,8 +9,8 @@ import {
   type LinkConditions,
   type Links,
   touches,
-} from './links.js';
-import { ProxiedConnection } from './proxied-connection.js';
+} from './links.ts';
+import { ProxiedConnection } from './proxied-connection.ts';
 
 export interface ProxiedHost {
   readonly proxyPort: number;

@@ -10,8 +10,8 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { UndoLog } from '../existing/undo-log.js';
-import { InputError } from '../support/input-error.js';
+import { UndoLog } from '../existing/undo-log.ts';
+import { InputError } from '../support/input-error.ts';
 
 export const EVENTS_FILE = 'events.json';
 /** Holds the process id of the run that uses the directory. */

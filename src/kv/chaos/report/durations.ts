@@ -1,5 +1,5 @@
 /** Formats durations in the same way for the terminal, the tables and the chart. */
-import { type Gap, lengthOf, type Recovery } from '../monitor/availability.js';
+import { type Gap, lengthOf, type Recovery } from '../monitor/availability.ts';
 
 export const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`;
 

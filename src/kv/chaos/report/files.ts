@@ -7,21 +7,21 @@
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { decodeUtf8 } from '../../api/text/utf8.js';
-import { parseLine, readHistory, writeHistory } from '../checker/history-file.js';
-import { lengthOf } from '../monitor/availability.js';
-import { InputError } from '../support/input-error.js';
-import type { Call } from '../workloads/calls.js';
-import { SAVED_WORKLOADS } from '../workloads/registry.js';
-import type { Workload } from '../workloads/workload.js';
-import type { WorkloadHistory } from '../workloads/workload-set.js';
-import { EVENTS_FILE } from './directory.js';
-import { renderHtml } from './html.js';
-import { outOfReach } from './reach.js';
-import type { Outcome, Period, RunRecord } from './run-record.js';
-import { CHECK_RESULTS } from './safety-checks.js';
-import type { FaultStats, Summary } from './summary.js';
-import { describeVerdict, EXIT, verdictOf } from './verdict.js';
+import { decodeUtf8 } from '../../api/text/utf8.ts';
+import { parseLine, readHistory, writeHistory } from '../checker/history-file.ts';
+import { lengthOf } from '../monitor/availability.ts';
+import { InputError } from '../support/input-error.ts';
+import type { Call } from '../workloads/calls.ts';
+import { SAVED_WORKLOADS } from '../workloads/registry.ts';
+import type { Workload } from '../workloads/workload.ts';
+import type { WorkloadHistory } from '../workloads/workload-set.ts';
+import { EVENTS_FILE } from './directory.ts';
+import { renderHtml } from './html.ts';
+import { outOfReach } from './reach.ts';
+import type { Outcome, Period, RunRecord } from './run-record.ts';
+import { CHECK_RESULTS } from './safety-checks.ts';
+import type { FaultStats, Summary } from './summary.ts';
+import { describeVerdict, EXIT, verdictOf } from './verdict.ts';
 
 /** The calls of a long run exceed the length of one string. */
 const CALLS_PER_WRITE = 10_000;

@@ -1,14 +1,14 @@
 /** Renders `timeline.html`. Its content security policy forbids scripts and external resources. */
-import { describeOutage, describeRecovery, seconds } from './durations.js';
-import { outOfReach, REACH_TITLE } from './reach.js';
-import type { Finding, RunRecord, Untested } from './run-record.js';
-import { checksHeadline } from './safety-checks.js';
-import type { Summary } from './summary.js';
-import { escapeHtml } from './svg.js';
-import { checkTable, failuresOf, headlineOf, LATENCY_HEAD, latencyCells, nemesisTable, type Table } from './tables.js';
-import { renderTimeline } from './timeline.js';
-import { describeVerdict, verdictOf } from './verdict.js';
-import { renderViolation } from './violation-chart.js';
+import { describeOutage, describeRecovery, seconds } from './durations.ts';
+import { outOfReach, REACH_TITLE } from './reach.ts';
+import type { Finding, RunRecord, Untested } from './run-record.ts';
+import { checksHeadline } from './safety-checks.ts';
+import type { Summary } from './summary.ts';
+import { escapeHtml } from './svg.ts';
+import { checkTable, failuresOf, headlineOf, LATENCY_HEAD, latencyCells, nemesisTable, type Table } from './tables.ts';
+import { renderTimeline } from './timeline.ts';
+import { describeVerdict, verdictOf } from './verdict.ts';
+import { renderViolation } from './violation-chart.ts';
 
 const STYLE = `
 body { font: 14px/1.45 system-ui, sans-serif; margin: 24px; color: #1b1f24; background: #fff; max-width: 1260px }

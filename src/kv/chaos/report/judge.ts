@@ -1,12 +1,12 @@
 /** Checks the histories of a run, and decides for each whether enough has happened for a pass to mean something. */
-import { describeOutcome, describeRequest, type Operation } from '../checker/history.js';
-import type { Call } from '../workloads/calls.js';
-import { checkWorkload } from '../workloads/check.js';
-import type { Anomaly } from '../workloads/workload.js';
-import type { WorkloadHistory } from '../workloads/workload-set.js';
-import type { Finding, Period, ShownOperation } from './run-record.js';
-import type { SafetyCheck } from './safety-checks.js';
-import { type Timing, timingOf, timingsOf } from './timings.js';
+import { describeOutcome, describeRequest, type Operation } from '../checker/history.ts';
+import type { Call } from '../workloads/calls.ts';
+import { checkWorkload } from '../workloads/check.ts';
+import type { Anomaly } from '../workloads/workload.ts';
+import type { WorkloadHistory } from '../workloads/workload-set.ts';
+import type { Finding, Period, ShownOperation } from './run-record.ts';
+import type { SafetyCheck } from './safety-checks.ts';
+import { type Timing, timingOf, timingsOf } from './timings.ts';
 
 /** A healthy cluster completes over ten operations of a workload in each second. */
 const MAX_MS_PER_SUCCESS = 10_000;

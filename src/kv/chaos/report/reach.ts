@@ -2,8 +2,8 @@
  * Decides which guarantees a run has not fully tested. A check that passes says little about a guarantee if the
  * fault that puts the guarantee at risk has not run.
  */
-import { CUT_SHORT, matchesName } from '../monitor/journal.js';
-import type { Outcome, Untested } from './run-record.js';
+import { CUT_SHORT, matchesName } from '../monitor/journal.ts';
+import type { Outcome, Untested } from './run-record.ts';
 
 interface Guarantee {
   /** As in docs/guarantees.md. */

@@ -1,8 +1,8 @@
 /** The data of a finished run, from which the reports and the exit code are derived. Times are those of the journal. */
-import type { Sample } from '../monitor/availability-probe.js';
-import type { FaultSpan, Journal, Note } from '../monitor/journal.js';
-import type { WorkloadHistory } from '../workloads/workload-set.js';
-import type { SafetyCheck } from './safety-checks.js';
+import type { Sample } from '../monitor/availability-probe.ts';
+import type { FaultSpan, Journal, Note } from '../monitor/journal.ts';
+import type { WorkloadHistory } from '../workloads/workload-set.ts';
+import type { SafetyCheck } from './safety-checks.ts';
 
 export interface Period {
   readonly fromMs: number;

@@ -8,11 +8,11 @@ import {
   type Recovery,
   recoveryOf,
   type ShardAvailability,
-} from '../monitor/availability.js';
-import type { FaultSpan } from '../monitor/journal.js';
-import type { RunRecord, Untested } from './run-record.js';
-import { type Latency, latencyOf, type Timing, timingsOf } from './timings.js';
-import { neverRan } from './verdict.js';
+} from '../monitor/availability.ts';
+import type { FaultSpan } from '../monitor/journal.ts';
+import type { RunRecord, Untested } from './run-record.ts';
+import { type Latency, latencyOf, type Timing, timingsOf } from './timings.ts';
+import { neverRan } from './verdict.ts';
 
 const MAX_OPERATION_MS = 10_000;
 

@@ -1,10 +1,10 @@
 /** The tables and texts that the terminal and the HTML report share. The first row of a table is its head. */
-import type { FaultSpan } from '../monitor/journal.js';
-import { describeLatency, describeOutage, describeRecovery, seconds } from './durations.js';
-import type { Finding, Outcome, ShownOperation } from './run-record.js';
-import { describeCheck } from './safety-checks.js';
-import type { Summary } from './summary.js';
-import type { Latency } from './timings.js';
+import type { FaultSpan } from '../monitor/journal.ts';
+import { describeLatency, describeOutage, describeRecovery, seconds } from './durations.ts';
+import type { Finding, Outcome, ShownOperation } from './run-record.ts';
+import { describeCheck } from './safety-checks.ts';
+import type { Summary } from './summary.ts';
+import type { Latency } from './timings.ts';
 
 export type Table = readonly (readonly string[])[];
 

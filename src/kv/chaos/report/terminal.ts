@@ -1,11 +1,11 @@
 /** Renders the final summary for a terminal. It ends with the verdict, which is then the line above the prompt. */
 import { join } from 'node:path';
-import type { ShardAvailability } from '../monitor/availability.js';
-import { preciseSeconds, seconds } from './durations.js';
-import { outOfReach, REACH_TITLE } from './reach.js';
-import type { Finding, Outcome, RunRecord } from './run-record.js';
-import { checksHeadline } from './safety-checks.js';
-import type { Summary } from './summary.js';
+import type { ShardAvailability } from '../monitor/availability.ts';
+import { preciseSeconds, seconds } from './durations.ts';
+import { outOfReach, REACH_TITLE } from './reach.ts';
+import type { Finding, Outcome, RunRecord } from './run-record.ts';
+import { checksHeadline } from './safety-checks.ts';
+import type { Summary } from './summary.ts';
 import {
   checkTable,
   failuresOf,
@@ -15,8 +15,8 @@ import {
   originOf,
   readable,
   type Table,
-} from './tables.js';
-import { describeVerdict } from './verdict.js';
+} from './tables.ts';
+import { describeVerdict } from './verdict.ts';
 
 const STRIP = 60;
 const MAX_FINDINGS = 3;

@@ -1,13 +1,13 @@
 /** Draws violations, faults, availability, leaders, epochs and operations on one time axis as an SVG with tooltips. */
 
-import { largest } from '../monitor/availability.js';
-import { familyOf } from '../monitor/journal.js';
-import { describeOutage, describeRecovery, seconds } from './durations.js';
-import type { RunRecord } from './run-record.js';
-import type { Summary } from './summary.js';
-import { label, line, rect } from './svg.js';
-import { headlineOf } from './tables.js';
-import type { Timing } from './timings.js';
+import { largest } from '../monitor/availability.ts';
+import { familyOf } from '../monitor/journal.ts';
+import { describeOutage, describeRecovery, seconds } from './durations.ts';
+import type { RunRecord } from './run-record.ts';
+import type { Summary } from './summary.ts';
+import { label, line, rect } from './svg.ts';
+import { headlineOf } from './tables.ts';
+import type { Timing } from './timings.ts';
 
 const LEFT = 120;
 const WIDTH = 1_080;

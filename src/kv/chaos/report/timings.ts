@@ -1,7 +1,7 @@
 /** Reduces the two kinds of history entries to their times and outcomes, and computes latencies from those. */
-import type { Operation } from '../checker/history.js';
-import type { Call } from '../workloads/calls.js';
-import type { History } from '../workloads/workload.js';
+import type { Operation } from '../checker/history.ts';
+import type { Call } from '../workloads/calls.ts';
+import type { History } from '../workloads/workload.ts';
 
 export interface Timing {
   readonly callMs: number;

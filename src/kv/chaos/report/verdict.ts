@@ -1,7 +1,7 @@
 /** Derives the verdict of a run, and its exit code, from its most severe result. */
-import { matchesName, type Note } from '../monitor/journal.js';
-import { GUARANTEES, outOfReach } from './reach.js';
-import type { Outcome } from './run-record.js';
+import { matchesName, type Note } from '../monitor/journal.ts';
+import { GUARANTEES, outOfReach } from './reach.ts';
+import type { Outcome } from './run-record.ts';
 
 export const EXIT = {
   ok: 0,

@@ -4,10 +4,10 @@
  * As in Porcupine, the axis shows only the order of the events, which is all that the checks depend on. On a linear axis,
  * two requests of a few milliseconds that are a minute apart would be invisible.
  */
-import { preciseSeconds } from './durations.js';
-import type { Finding, Outcome } from './run-record.js';
-import { label, line, rect } from './svg.js';
-import { faultsAround, originOf, readable } from './tables.js';
+import { preciseSeconds } from './durations.ts';
+import type { Finding, Outcome } from './run-record.ts';
+import { label, line, rect } from './svg.ts';
+import { faultsAround, originOf, readable } from './tables.ts';
 
 const LEFT = 190;
 const WIDTH = 1_020;

@@ -1,7 +1,7 @@
 /**
  * Sends one admin request and classifies the response. Bypasses QuorateClient, whose retries would hide bad responses.
  */
-import { codeOf, jsonOf, NoResponseError, type RawResponse, rawRequest } from './raw-http.js';
+import { codeOf, jsonOf, NoResponseError, type RawResponse, rawRequest } from './raw-http.ts';
 
 /** Error codes that any call may return under faults. */
 const EXPECTED: ReadonlySet<string> = new Set([

@@ -9,8 +9,8 @@
 
 import { closeSync, mkdirSync, openSync, rmSync, truncateSync, writeFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
-import { statVolumeBlocking } from '../../../file-system.js';
-import { command, succeeds } from '../support/commands.js';
+import { statVolumeBlocking } from '../../../file-system.ts';
+import { command, succeeds } from '../support/commands.ts';
 
 /** `ext4` is an image on a loop device. A `tmpfs` has no device, so it cannot lose unsynced writes. */
 export type DiskKind = 'ext4' | 'tmpfs';

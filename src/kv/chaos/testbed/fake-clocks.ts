@@ -5,7 +5,7 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { NodeLaunch } from './process-cluster.js';
+import type { NodeLaunch } from './process-cluster.ts';
 
 const LIBRARY = 'libfaketime.so.1';
 /** Where distributions put it: /usr/lib/x86_64-linux-gnu/faketime, /usr/lib64/faketime, … */

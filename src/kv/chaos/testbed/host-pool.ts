@@ -2,7 +2,7 @@
  * A fixed pool of hosts, each with HTTP, Redis and peer addresses. New nodes reuse the hosts of removed ones, so client
  * endpoints never change.
  */
-import type { NodeAddresses } from './process-cluster.js';
+import type { NodeAddresses } from './process-cluster.ts';
 
 export class HostPool {
   readonly #hosts: readonly NodeAddresses[];

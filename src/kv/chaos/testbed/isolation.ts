@@ -3,7 +3,7 @@
  * bridges however the run ends.
  */
 import { spawn } from 'node:child_process';
-import { command, succeeds } from '../support/commands.js';
+import { command, succeeds } from '../support/commands.ts';
 
 /** Set in the isolated process, to its `Isolation`. */
 const INSIDE = 'QUORATE_CHAOS_INSIDE';

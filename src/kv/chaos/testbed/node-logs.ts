@@ -1,7 +1,7 @@
 /** Follows the log files of the nodes. A log shows events that are over too quickly for a poll of the API. */
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
-import { sleep } from '../support/sleep.js';
-import type { LocalNode } from './process-cluster.js';
+import { sleep } from '../support/sleep.ts';
+import type { LocalNode } from './process-cluster.ts';
 
 const POLL_MS = 10;
 

@@ -4,9 +4,9 @@ import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
-import type { ClusterView } from '../../client/index.js';
-import { jsonOf, type RawResponse, rawRequest } from '../support/raw-http.js';
-import { until } from '../support/until.js';
+import type { ClusterView } from '../../client/index.ts';
+import { jsonOf, type RawResponse, rawRequest } from '../support/raw-http.ts';
+import { until } from '../support/until.ts';
 
 const START_ATTEMPTS = 5;
 const PROBE_MS = 2_000;

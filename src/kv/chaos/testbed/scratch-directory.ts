@@ -10,7 +10,7 @@ import { once } from 'node:events';
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { InputError } from '../support/input-error.js';
+import { InputError } from '../support/input-error.ts';
 
 /**
  * Expects the directory in `$1` and the process ids in `$pids`. Data directories and their devices are two levels down.

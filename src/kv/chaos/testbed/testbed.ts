@@ -1,16 +1,16 @@
 /** A cluster of local processes, with the means to break their links, disks and clocks. */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import type { Journal } from '../monitor/journal.js';
-import type { Links } from '../network/links.js';
-import { NamespaceLinks } from '../network/namespace-links.js';
-import { ProxyLinks } from '../network/proxy-links.js';
-import { Mutex } from '../support/mutex.js';
-import { PortRange } from '../support/ports.js';
-import { type DiskKind, Disks } from './disks.js';
-import { FakeClocks } from './fake-clocks.js';
-import { HostPool } from './host-pool.js';
-import { NodeLogs } from './node-logs.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import type { Journal } from '../monitor/journal.ts';
+import type { Links } from '../network/links.ts';
+import { NamespaceLinks } from '../network/namespace-links.ts';
+import { ProxyLinks } from '../network/proxy-links.ts';
+import { Mutex } from '../support/mutex.ts';
+import { PortRange } from '../support/ports.ts';
+import { type DiskKind, Disks } from './disks.ts';
+import { FakeClocks } from './fake-clocks.ts';
+import { HostPool } from './host-pool.ts';
+import { NodeLogs } from './node-logs.ts';
 import {
   type ExitStatus,
   type LocalNode,
@@ -18,8 +18,8 @@ import {
   type NodeLaunch,
   ProcessCluster,
   type Program,
-} from './process-cluster.js';
-import type { ScratchDirectory } from './scratch-directory.js';
+} from './process-cluster.ts';
+import type { ScratchDirectory } from './scratch-directory.ts';
 
 export interface TestbedOptions {
   readonly program: Program;

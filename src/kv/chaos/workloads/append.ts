@@ -3,12 +3,12 @@
  * reordered writes.
  */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import { appendModel, parseList } from '../checker/append-model.js';
-import { singleKeyAnomalies } from './check.js';
-import type { Attempt } from './recorder.js';
-import { RecordingClient } from './recording-client.js';
-import type { NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import { appendModel, parseList } from '../checker/append-model.ts';
+import { singleKeyAnomalies } from './check.ts';
+import type { Attempt } from './recorder.ts';
+import { RecordingClient } from './recording-client.ts';
+import type { NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.ts';
 
 const LISTS = 4;
 /** Switch to a new key at this length to keep values small. */

@@ -1,8 +1,8 @@
 /** Transfers between accounts on different shards. All start at zero, so every snapshot of them must sum to zero. */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import { hasCode } from '../../client/errors.js';
-import type { GetResult, ListedKey, QuorateClient } from '../../client/index.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import { hasCode } from '../../client/errors.ts';
+import type { GetResult, ListedKey, QuorateClient } from '../../client/index.ts';
 import {
   type Call,
   type CheckEnvironment,
@@ -13,8 +13,8 @@ import {
   keysOf,
   required,
   retryOptions,
-} from './calls.js';
-import type { Workload, WorkloadRun } from './workload.js';
+} from './calls.ts';
+import type { Workload, WorkloadRun } from './workload.ts';
 
 const AUDITS = 3;
 

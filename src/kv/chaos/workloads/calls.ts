@@ -1,7 +1,7 @@
 /** The calls that a workload logs, and what its checker needs to judge them. */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import { OutcomeUnknown, QuorateError } from '../../client/index.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import { OutcomeUnknown, QuorateError } from '../../client/index.ts';
 
 /** Errors that faults explain. They guarantee that the request had no effect. */
 export const REJECTIONS: ReadonlySet<string> = new Set(['no_leader', 'slot_moving', 'unavailable', 'overloaded']);

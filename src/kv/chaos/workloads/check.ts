@@ -1,12 +1,12 @@
 /** Runs a workload's checks on its history. */
 
-import type { Operation } from '../checker/history.js';
-import { checkLinearizable } from '../checker/linearizability.js';
-import type { Model } from '../checker/model.js';
-import { registerModel } from '../checker/register-model.js';
-import { checkRevisions } from '../checker/revision-oracle.js';
-import { type Checker, checkErrorCode, MAX_EVIDENCE_CALLS } from './calls.js';
-import type { Anomaly, History, HistorySettings, Workload } from './workload.js';
+import type { Operation } from '../checker/history.ts';
+import { checkLinearizable } from '../checker/linearizability.ts';
+import type { Model } from '../checker/model.ts';
+import { registerModel } from '../checker/register-model.ts';
+import { checkRevisions } from '../checker/revision-oracle.ts';
+import { type Checker, checkErrorCode, MAX_EVIDENCE_CALLS } from './calls.ts';
+import type { Anomaly, History, HistorySettings, Workload } from './workload.ts';
 
 /** How early a lease may end. The nodes agree on the time to about 200 ms, and notice a clock fault after a moment. */
 export const EARLY_MS = 500;

@@ -1,11 +1,11 @@
 /** Creates the clients with which the harness runs a workload. */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import { type HttpRequest, type HttpResponse, QuorateClient } from '../../client/index.js';
-import { accessOf } from '../support/raw-http.js';
-import { sleep } from '../support/sleep.js';
-import { traceRequest } from '../support/tracing.js';
-import type { NamedClient, WorkloadContext } from './workload.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import { type HttpRequest, type HttpResponse, QuorateClient } from '../../client/index.ts';
+import { accessOf } from '../support/raw-http.ts';
+import { sleep } from '../support/sleep.ts';
+import { traceRequest } from '../support/tracing.ts';
+import type { NamedClient, WorkloadContext } from './workload.ts';
 
 /** Where the endpoint ends in the URL of a request or a probe. */
 const API_PATH = /\/(v1\/|livez|readyz)/;

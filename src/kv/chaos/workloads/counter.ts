@@ -3,14 +3,14 @@
  * acknowledged ones, which must return the original response.
  */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import { counterModel, parseInteger } from '../checker/append-model.js';
-import { checkCounter, checkRepeat, type RepeatedWrite } from '../checker/counter-oracle.js';
-import { sleep } from '../support/sleep.js';
-import { singleKeyAnomalies } from './check.js';
-import type { Attempt } from './recorder.js';
-import { RecordingClient, type WriteOptions } from './recording-client.js';
-import type { Anomaly, History, NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import { counterModel, parseInteger } from '../checker/append-model.ts';
+import { checkCounter, checkRepeat, type RepeatedWrite } from '../checker/counter-oracle.ts';
+import { sleep } from '../support/sleep.ts';
+import { singleKeyAnomalies } from './check.ts';
+import type { Attempt } from './recorder.ts';
+import { RecordingClient, type WriteOptions } from './recording-client.ts';
+import type { Anomaly, History, NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.ts';
 
 const COUNTERS = 3;
 /** Keeps resends within the ten-minute lifetime of idempotency records. */

@@ -3,11 +3,11 @@
  * reads some of them. At the end, every key must have its last value and its expiry, and no deleted key may be back.
  */
 
-import type { QuorateClient } from '../../client/index.js';
-import { jsonOf } from '../support/raw-http.js';
-import { type Call, type CheckEnvironment, type Checker, call, checkErrorCode, required } from './calls.js';
-import { AIMED, sendPlain } from './plain-http.js';
-import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
+import type { QuorateClient } from '../../client/index.ts';
+import { jsonOf } from '../support/raw-http.ts';
+import { type Call, type CheckEnvironment, type Checker, call, checkErrorCode, required } from './calls.ts';
+import { AIMED, sendPlain } from './plain-http.ts';
+import type { Workload, WorkloadContext, WorkloadRun } from './workload.ts';
 
 const INITIAL = 'initial '.repeat(12);
 /** The first keys are in the moving slot. Only the aimed faults change them, in turn, while that slot moves. */

@@ -1,12 +1,12 @@
 /** Runs paginated scans over fixed keys while transient keys between them are written and deleted. */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import { checkScan, type Scan } from '../checker/list-oracle.js';
-import { checkScanFreshness } from '../checker/scan-freshness-oracle.js';
-import { type Call, call } from './calls.js';
-import { registerAnomalies } from './check.js';
-import { RecordingClient } from './recording-client.js';
-import type { Anomaly, History, NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import { checkScan, type Scan } from '../checker/list-oracle.ts';
+import { checkScanFreshness } from '../checker/scan-freshness-oracle.ts';
+import { type Call, call } from './calls.ts';
+import { registerAnomalies } from './check.ts';
+import { RecordingClient } from './recording-client.ts';
+import type { Anomaly, History, NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.ts';
 
 const FIXED = 80;
 /** Transient keys per fixed key. Few, so that each changes often. */

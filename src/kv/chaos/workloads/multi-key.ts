@@ -1,8 +1,8 @@
 /** Mixes transactions with reads, lists and writes of the same keys, and checks for strict serializability. */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import type { GetResult, ListedKey, QuorateClient } from '../../client/index.js';
-import { type Access, checkSerializable, type Transaction } from '../checker/serializability.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import type { GetResult, ListedKey, QuorateClient } from '../../client/index.ts';
+import { type Access, checkSerializable, type Transaction } from '../checker/serializability.ts';
 import {
   type Call,
   type CheckEnvironment,
@@ -14,8 +14,8 @@ import {
   keysOf,
   required,
   retryOptions,
-} from './calls.js';
-import type { Workload, WorkloadRun } from './workload.js';
+} from './calls.ts';
+import type { Workload, WorkloadRun } from './workload.ts';
 
 interface Input {
   /** Each key of `separate reads` counts as an operation of its own. The other kinds are atomic. */

@@ -7,8 +7,8 @@
  * clients, so there the load starts low, and rises only while the cluster responds quickly.
  */
 import { setMaxListeners } from 'node:events';
-import type { SeededRandom } from '../../../seeded-random.js';
-import { sleep } from '../support/sleep.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import { sleep } from '../support/sleep.ts';
 
 const TARGET_UTILIZATION = 0.4;
 const MAX_LATENCY_MS = 100;

@@ -3,10 +3,10 @@
  * node could hide a wrong response.
  */
 import { Agent } from 'node:http';
-import { OutcomeUnknown, type Problem, QuorateError } from '../../client/index.js';
-import { codeOf, jsonOf, NoResponseError, type RawResponse, rawRequest } from '../support/raw-http.js';
-import { traceRequest } from '../support/tracing.js';
-import type { WorkloadContext } from './workload.js';
+import { OutcomeUnknown, type Problem, QuorateError } from '../../client/index.ts';
+import { codeOf, jsonOf, NoResponseError, type RawResponse, rawRequest } from '../support/raw-http.ts';
+import { traceRequest } from '../support/tracing.ts';
+import type { WorkloadContext } from './workload.ts';
 
 export const SERVER_TIMEOUT_MS = 3_000;
 /** Longer than the server's timeout together with the `wait` of a lock, so that a running node always responds. */

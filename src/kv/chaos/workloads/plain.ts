@@ -3,15 +3,15 @@
  * look for stale reads.
  */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import type { Answer } from '../checker/history.js';
-import { jsonOf } from '../support/raw-http.js';
-import { sleep } from '../support/sleep.js';
-import { type Call, logEvent } from './calls.js';
-import { registerAnomalies } from './check.js';
-import { AIMED, BACKOFF_MS, type PlainRequest, pathOf, SERVER_TIMEOUT_MS, sendPlain } from './plain-http.js';
-import { Recorder } from './recorder.js';
-import type { Anomaly, History, NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import type { Answer } from '../checker/history.ts';
+import { jsonOf } from '../support/raw-http.ts';
+import { sleep } from '../support/sleep.ts';
+import { type Call, logEvent } from './calls.ts';
+import { registerAnomalies } from './check.ts';
+import { AIMED, BACKOFF_MS, type PlainRequest, pathOf, SERVER_TIMEOUT_MS, sendPlain } from './plain-http.ts';
+import { Recorder } from './recorder.ts';
+import type { Anomaly, History, NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.ts';
 
 /** Enough for every shard of a local cluster to have some. */
 const KEYS = 48;

@@ -1,9 +1,9 @@
 /** Records a client's operations on single keys, with their outcomes, in its workload's history. */
-import { OutcomeUnknown, QuorateError } from '../../client/index.js';
-import type { Answer, Invocation } from '../checker/history.js';
-import { trace } from '../support/tracing.js';
-import { type Origin, REJECTIONS } from './calls.js';
-import type { WorkloadContext } from './workload.js';
+import { OutcomeUnknown, QuorateError } from '../../client/index.ts';
+import type { Answer, Invocation } from '../checker/history.ts';
+import { trace } from '../support/tracing.ts';
+import { type Origin, REJECTIONS } from './calls.ts';
+import type { WorkloadContext } from './workload.ts';
 
 export type Attempt =
   | { readonly kind: 'answer'; readonly answer: Answer }

@@ -1,7 +1,7 @@
 /** Wraps QuorateClient and records each operation and its outcome in a history. */
-import type { Condition } from '../checker/history.js';
-import { type Attempt, Recorder } from './recorder.js';
-import type { NamedClient, WorkloadContext } from './workload.js';
+import type { Condition } from '../checker/history.ts';
+import { type Attempt, Recorder } from './recorder.ts';
+import type { NamedClient, WorkloadContext } from './workload.ts';
 
 const FINAL_ATTEMPTS = 3;
 

@@ -1,9 +1,9 @@
 /** Registers: puts, gets and deletes, with and without conditions, some of them without an idempotency key. */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import { registerAnomalies } from './check.js';
-import { RecordingClient, type WriteOptions } from './recording-client.js';
-import type { NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import { registerAnomalies } from './check.ts';
+import { RecordingClient, type WriteOptions } from './recording-client.ts';
+import type { NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.ts';
 
 const KEYS = 12;
 

@@ -1,22 +1,22 @@
 /** Registry of workloads. */
 
-import { APPEND } from './append.js';
-import { BANK } from './bank.js';
-import { BUSY_KEY } from './busy-key/workload.js';
-import { COUNTER } from './counter.js';
-import { DATASET } from './dataset.js';
-import { LEASES } from './leases/workload.js';
-import { LIST } from './list.js';
-import { LOCKS } from './locks/workload.js';
-import { LOG_APPENDS } from './logs/workload.js';
-import { TXN } from './multi-key.js';
-import { PHANTOMS } from './phantoms/workload.js';
-import { PLAIN } from './plain.js';
-import { REDIS } from './redis/workload.js';
-import { REGISTER } from './register.js';
-import { RETRIES } from './retries.js';
-import { WATCH } from './watch.js';
-import type { Workload } from './workload.js';
+import { APPEND } from './append.ts';
+import { BANK } from './bank.ts';
+import { BUSY_KEY } from './busy-key/workload.ts';
+import { COUNTER } from './counter.ts';
+import { DATASET } from './dataset.ts';
+import { LEASES } from './leases/workload.ts';
+import { LIST } from './list.ts';
+import { LOCKS } from './locks/workload.ts';
+import { LOG_APPENDS } from './logs/workload.ts';
+import { TXN } from './multi-key.ts';
+import { PHANTOMS } from './phantoms/workload.ts';
+import { PLAIN } from './plain.ts';
+import { REDIS } from './redis/workload.ts';
+import { REGISTER } from './register.ts';
+import { RETRIES } from './retries.ts';
+import { WATCH } from './watch.ts';
+import type { Workload } from './workload.ts';
 
 export const WORKLOADS: readonly Workload[] = [
   REGISTER,

@@ -4,12 +4,12 @@
  * happened in between, so this finds a commit that a crash has left half done, and a lost idempotency record.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { SeededRandom } from '../../../seeded-random.js';
-import { jsonOf } from '../support/raw-http.js';
-import { sleep } from '../support/sleep.js';
-import { type Call, type CheckEnvironment, type Checker, call, checkErrorCode, evidenceOf } from './calls.js';
-import { AIMED, BACKOFF_MS, pathOf, sendPlain } from './plain-http.js';
-import type { NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import { jsonOf } from '../support/raw-http.ts';
+import { sleep } from '../support/sleep.ts';
+import { type Call, type CheckEnvironment, type Checker, call, checkErrorCode, evidenceOf } from './calls.ts';
+import { AIMED, BACKOFF_MS, pathOf, sendPlain } from './plain-http.ts';
+import type { NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.ts';
 
 const SENDER = 'sender';
 const REPEATER = 'repeater';

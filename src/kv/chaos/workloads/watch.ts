@@ -1,6 +1,6 @@
 /** Writes keys while every client watches them, and checks that each watcher's events equal the committed writes. */
-import { hasCode } from '../../client/errors.js';
-import type { QuorateClient, WatchEvent } from '../../client/index.js';
+import { hasCode } from '../../client/errors.ts';
+import type { QuorateClient, WatchEvent } from '../../client/index.ts';
 import {
   type Call,
   type CheckEnvironment,
@@ -15,8 +15,8 @@ import {
   required,
   retryOptions,
   traced,
-} from './calls.js';
-import type { Workload, WorkloadRun } from './workload.js';
+} from './calls.ts';
+import type { Workload, WorkloadRun } from './workload.ts';
 
 const LAST_VALUE = 'last';
 const CATCH_UP_MS = 30_000;
@@ -110,7 +110,7 @@ function watch(env: Environment): WorkloadRun {
       const txn = client.txn();
       const apply = (target: typeof txn | QuorateClient, key: string) =>
         value === null ? target.delete(key) : target.put(key, value);
-      for (const key of written) apply(txn, key);
+      for (const key of written) void apply(txn, key);
       const results = written.length === 1 ? [await apply(client, written[0]!)] : (await txn.commit(options)).results;
       return (results as ({ revision: string } | null)[]).map((result) => result?.revision ?? null);
     };

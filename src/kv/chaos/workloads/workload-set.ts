@@ -1,17 +1,17 @@
 /** Runs the selected workloads side by side, keeps their histories, and checks as much as it can while they run. */
 import { setMaxListeners } from 'node:events';
-import type { SeededRandom } from '../../../seeded-random.js';
-import { type AxiosSend, createAxiosSend } from '../../client/index.js';
-import { HistoryRecorder } from '../checker/history.js';
-import type { Journal } from '../monitor/journal.js';
-import { accessOf } from '../support/raw-http.js';
-import { sleep } from '../support/sleep.js';
-import { trace } from '../support/tracing.js';
-import { busyKeyOf } from './busy-key/workload.js';
-import type { Call } from './calls.js';
-import { checkerOf, EARLY_MS, revisionAnomalies } from './check.js';
-import { createClient, isPinned } from './clients.js';
-import { Pace } from './pace.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import { type AxiosSend, createAxiosSend } from '../../client/index.ts';
+import { HistoryRecorder } from '../checker/history.ts';
+import type { Journal } from '../monitor/journal.ts';
+import { accessOf } from '../support/raw-http.ts';
+import { sleep } from '../support/sleep.ts';
+import { trace } from '../support/tracing.ts';
+import { busyKeyOf } from './busy-key/workload.ts';
+import type { Call } from './calls.ts';
+import { checkerOf, EARLY_MS, revisionAnomalies } from './check.ts';
+import { createClient, isPinned } from './clients.ts';
+import { Pace } from './pace.ts';
 import type {
   AimedRequests,
   Anomaly,
@@ -21,7 +21,7 @@ import type {
   Workload,
   WorkloadContext,
   WorkloadRun,
-} from './workload.js';
+} from './workload.ts';
 
 const DEFAULT_CLIENTS = 3;
 /** Requests time out after 10 s, so a workload that takes this long to stop is hung. */

@@ -5,11 +5,11 @@
  * The simulator can run a workload too, if that needs only an `Environment` and a `QuorateClient`.
  */
 
-import type { SeededRandom } from '../../../seeded-random.js';
-import type { HttpSend, QuorateClient } from '../../client/index.js';
-import type { HistoryRecorder, Operation } from '../checker/history.js';
-import type { Testbed } from '../testbed/testbed.js';
-import type { Call, CheckEnvironment, Checker, Environment } from './calls.js';
+import type { SeededRandom } from '../../../seeded-random.ts';
+import type { HttpSend, QuorateClient } from '../../client/index.ts';
+import type { HistoryRecorder, Operation } from '../checker/history.ts';
+import type { Testbed } from '../testbed/testbed.ts';
+import type { Call, CheckEnvironment, Checker, Environment } from './calls.ts';
 
 /** What the harness provides to a workload. */
 export interface WorkloadContext extends Environment {

@@ -4,7 +4,7 @@
  * yargs drops positionals after `--`, reads `-` as an empty string and treats a trailing `help` as `--help`. Such
  * literals are prefixed with NUL, which no real argument can contain, and a middleware removes the prefix.
  */
-import { UsageError } from '../common/errors.js';
+import { UsageError } from '../common/errors.ts';
 
 const MARK = '\0';
 /** Commands whose positionals are keys and values. */

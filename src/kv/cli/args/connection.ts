@@ -1,8 +1,8 @@
 /** Turns the flags and variables that say how to reach a cluster into client options. */
 import { statSync } from 'node:fs';
-import { readCredentialFile, readTokenFile } from '../../config/secret-file.js';
-import type { GlobalOptions } from './options.js';
-import { parseEndpoints } from './values.js';
+import { readCredentialFile, readTokenFile } from '../../config/secret-file.ts';
+import type { GlobalOptions } from './options.ts';
+import { parseEndpoints } from './values.ts';
 
 interface Connection {
   readonly endpoints: readonly string[];

@@ -1,8 +1,8 @@
 /** The flags that set a key's expiry. */
-import type { ExpiryOptions } from '../../client/index.js';
-import { UsageError } from '../common/errors.js';
-import { valueOption } from './options.js';
-import { parseDuration } from './values.js';
+import type { ExpiryOptions } from '../../client/index.ts';
+import { UsageError } from '../common/errors.ts';
+import { valueOption } from './options.ts';
+import { parseDuration } from './values.ts';
 
 export const EXPIRES_AT_OPTION = {
   ...valueOption('Instead of --ttl: Unix milliseconds, or a date such as 2030-01-31T12:00:00Z'),

@@ -1,11 +1,11 @@
 /** Options shared by several commands. */
 
 import type { Argv, Options } from 'yargs';
-import { MAX_PLAN_LATENCY_MS } from '../../api/limits/cluster-limits.js';
-import { withoutLogin } from '../../api/text/url.js';
-import { UsageError } from '../common/errors.js';
-import type { OutputFormat } from '../common/output.js';
-import { parseByteSize, parseDuration } from './values.js';
+import { MAX_PLAN_LATENCY_MS } from '../../api/limits/cluster-limits.ts';
+import { withoutLogin } from '../../api/text/url.ts';
+import { UsageError } from '../common/errors.ts';
+import type { OutputFormat } from '../common/output.ts';
+import { parseByteSize, parseDuration } from './values.ts';
 
 export interface GlobalOptions {
   endpoints: string;

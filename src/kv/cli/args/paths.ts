@@ -1,6 +1,6 @@
 /** Expands `~` in the arguments that name a file or a directory. A shell does not do so in `--dir=~/x`, or in quotes. */
-import { expandHome } from '../../config/home-path.js';
-import { UsageError } from '../common/errors.js';
+import { expandHome } from '../../config/home-path.ts';
+import { UsageError } from '../common/errors.ts';
 
 /** yargs stores a flag under two names, such as `key-file` and `keyFile`. */
 const PATH_ARGUMENT = /^(?:ca|config|data|dir|directory|file|out|session|target|(?:from|to)-?(?:ca|cert|key)|.+file)$/i;

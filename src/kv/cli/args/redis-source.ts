@@ -1,9 +1,9 @@
 /** Turns `--from` and its companion flags into the description of a Redis server. No error quotes the URL. */
-import { REDIS_DATABASES } from '../../api/redis/redis-keys.js';
-import { readCredentialFile } from '../../config/secret-file.js';
-import type { RedisSource } from '../../tools/import/redis-connection.js';
-import { UsageError } from '../common/errors.js';
-import { booleanOption, timeoutMsOf, valueOption } from './options.js';
+import { REDIS_DATABASES } from '../../api/redis/redis-keys.ts';
+import { readCredentialFile } from '../../config/secret-file.ts';
+import type { RedisSource } from '../../tools/import/redis-connection.ts';
+import { UsageError } from '../common/errors.ts';
+import { booleanOption, timeoutMsOf, valueOption } from './options.ts';
 
 const URL_FORM = 'redis[s]:// followed by [[USER]:PASSWORD@]HOST[:PORT][/DATABASE]';
 

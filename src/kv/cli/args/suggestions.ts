@@ -1,11 +1,11 @@
 /** Explains an unknown command or flag, and suggests the one that was probably meant. */
-import { withoutLogin } from '../../api/text/url.js';
-import type { WrongOperand } from '../common/errors.js';
-import { shellWord } from '../common/shell.js';
-import { shorten } from '../render/format.js';
-import { beforeSeparator } from './argv.js';
-import { type Command, definitionOf, readCommandLine } from './command-tree.js';
-import { COMMAND_SYNONYMS, FLAG_SYNONYMS, PHRASES } from './synonyms.js';
+import { withoutLogin } from '../../api/text/url.ts';
+import type { WrongOperand } from '../common/errors.ts';
+import { shellWord } from '../common/shell.ts';
+import { shorten } from '../render/format.ts';
+import { beforeSeparator } from './argv.ts';
+import { type Command, definitionOf, readCommandLine } from './command-tree.ts';
+import { COMMAND_SYNONYMS, FLAG_SYNONYMS, PHRASES } from './synonyms.ts';
 
 const WORD_WIDTH = 40;
 const MAX_SUGGESTIONS = 3;

@@ -1,9 +1,9 @@
 /** Parsers for option values and positionals. Each throws a `UsageError` that names the argument. */
-import { decodeBase64 } from '../../api/text/base64.js';
-import { bytesOfSize } from '../../api/text/byte-size.js';
-import { DURATION_PATTERN, UNIT_MS } from '../../api/text/duration.js';
-import { withoutLogin } from '../../api/text/url.js';
-import { UsageError } from '../common/errors.js';
+import { decodeBase64 } from '../../api/text/base64.ts';
+import { bytesOfSize } from '../../api/text/byte-size.ts';
+import { DURATION_PATTERN, UNIT_MS } from '../../api/text/duration.ts';
+import { withoutLogin } from '../../api/text/url.ts';
+import { UsageError } from '../common/errors.ts';
 
 /** Parses `50ms`, `8s`, `5m`, `2h` or `30d` into milliseconds. */
 export function parseDuration(flag: string, text: string): number {

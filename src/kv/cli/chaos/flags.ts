@@ -1,6 +1,6 @@
 /** The flags of a run of `quorate chaos`. */
 import type { InferredOptionTypes } from 'yargs';
-import { booleanOption, type GlobalOptions, localOptions, valueOption } from '../args/options.js';
+import { booleanOption, type GlobalOptions, localOptions, valueOption } from '../args/options.ts';
 
 export const RUN_OPTIONS = localOptions({
   time: valueOption('How long to inject faults (default: until each has run, up to 10m; 1m with --endpoints)'),

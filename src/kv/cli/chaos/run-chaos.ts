@@ -1,17 +1,17 @@
 /** Connects the chaos harness to the command line: its options, signals, output and exit code. */
 import { randomInt } from 'node:crypto';
-import * as chaos from '../../chaos/index.js';
-import { connectionOptions } from '../args/connection.js';
-import type { GlobalOptions } from '../args/options.js';
-import { parseDuration, parseInteger } from '../args/values.js';
-import { confirm } from '../common/confirm.js';
-import { CliError, UsageError } from '../common/errors.js';
-import { makeDirectory } from '../common/make-directory.js';
-import { exitOnStdoutError, info, print } from '../common/output.js';
-import { shellWord } from '../common/shell.js';
-import { waitForSignal } from '../common/stop-signals.js';
-import { ALLOCATOR_VARIABLES, NODE_FLAGS } from '../node/runtime-flags.js';
-import type { ChaosArgs } from './flags.js';
+import * as chaos from '../../chaos/index.ts';
+import { connectionOptions } from '../args/connection.ts';
+import type { GlobalOptions } from '../args/options.ts';
+import { parseDuration, parseInteger } from '../args/values.ts';
+import { confirm } from '../common/confirm.ts';
+import { CliError, UsageError } from '../common/errors.ts';
+import { makeDirectory } from '../common/make-directory.ts';
+import { exitOnStdoutError, info, print } from '../common/output.ts';
+import { shellWord } from '../common/shell.ts';
+import { waitForSignal } from '../common/stop-signals.ts';
+import { ALLOCATOR_VARIABLES, NODE_FLAGS } from '../node/runtime-flags.ts';
+import type { ChaosArgs } from './flags.ts';
 
 const { EXIT } = chaos;
 const DAY_MS = 86_400_000;

@@ -2,14 +2,14 @@
 import { isIP } from 'node:net';
 import { resolve } from 'node:path';
 import type { Argv } from 'yargs';
-import { CERTIFICATE_DAYS } from '../../api/auth/certificate-days.js';
-import { NODE_ID } from '../../api/limits/cluster-limits.js';
-import { booleanOption, type GlobalOptions, valueOption } from '../args/options.js';
-import { parseInteger } from '../args/values.js';
-import { UsageError } from '../common/errors.js';
-import { makeDirectory } from '../common/make-directory.js';
-import { print } from '../common/output.js';
-import { renderTable } from '../render/table.js';
+import { CERTIFICATE_DAYS } from '../../api/auth/certificate-days.ts';
+import { NODE_ID } from '../../api/limits/cluster-limits.ts';
+import { booleanOption, type GlobalOptions, valueOption } from '../args/options.ts';
+import { parseInteger } from '../args/values.ts';
+import { UsageError } from '../common/errors.ts';
+import { makeDirectory } from '../common/make-directory.ts';
+import { print } from '../common/output.ts';
+import { renderTable } from '../render/table.ts';
 
 const DEFAULT_NODES = ['n1', 'n2', 'n3'];
 const COLUMNS = ['NODE', 'CERTIFICATE', 'EXPIRES', 'HOSTS'];
@@ -25,7 +25,7 @@ interface CreateOptions extends CertsOptions {
   readonly renew: boolean;
 }
 
-const load = () => import('../../config/tls/cert-directory.js');
+const load = () => import('../../config/tls/cert-directory.ts');
 
 /** A node named `ca` would overwrite the CA's files. */
 const isNodeId = (text: string): boolean => NODE_ID.test(text) && text.toLowerCase() !== 'ca';

@@ -1,9 +1,9 @@
 /** `quorate chaos`: declares the commands. The harness is loaded only when the command runs. */
 import type { Argv } from 'yargs';
-import type { GlobalOptions } from '../args/options.js';
-import { RUN_OPTIONS } from '../chaos/flags.js';
+import type { GlobalOptions } from '../args/options.ts';
+import { RUN_OPTIONS } from '../chaos/flags.ts';
 
-const load = () => import('../chaos/run-chaos.js');
+const load = () => import('../chaos/run-chaos.ts');
 
 const withDirectory = (command: Argv<GlobalOptions>) =>
   command.positional('directory', { type: 'string', demandOption: true, describe: 'The report directory of the run' });

@@ -1,9 +1,9 @@
 /** `quorate dev`: parses the options. The supervisor in `../dev/` is loaded only when the command runs. */
 import type { Argv } from 'yargs';
-import { MAX_CLUSTER_REPLICAS, MAX_CLUSTER_SHARDS } from '../../api/limits/cluster-limits.js';
-import { booleanOption, type GlobalOptions, valueOption } from '../args/options.js';
-import { parseInteger } from '../args/values.js';
-import { NODE_FLAGS } from '../node/runtime-flags.js';
+import { MAX_CLUSTER_REPLICAS, MAX_CLUSTER_SHARDS } from '../../api/limits/cluster-limits.ts';
+import { booleanOption, type GlobalOptions, valueOption } from '../args/options.ts';
+import { parseInteger } from '../args/values.ts';
+import { NODE_FLAGS } from '../node/runtime-flags.ts';
 
 const MAX_NODES = 50;
 const MIN_REPLICAS = 2;
@@ -39,9 +39,9 @@ export const devCommand = (yargs: Argv<GlobalOptions>) =>
         output: args.output,
         program: [process.execPath, ...NODE_FLAGS, ...process.execArgv, process.argv[1] ?? ''],
       };
-      const { runDev } = await import('../dev/run-dev.js');
+      const { runDev } = await import('../dev/run-dev.ts');
       // The nodes have the same files and environment, and so select the same build.
-      const { levelBuild } = await import('../../storage/engine/index.js');
+      const { levelBuild } = await import('../../storage/engine/index.ts');
       await runDev({ ...options, unpatchedReason: levelBuild().reason });
     },
   );

@@ -1,17 +1,17 @@
 /** `quorate node`, `quorate probe` and `quorate config print`, which take the same configuration flags. */
 import type { Argv } from 'yargs';
-import type { ConfigValue } from '../../config/config.js';
-import { booleanOption, type GlobalOptions } from '../args/options.js';
-import { parseDuration } from '../args/values.js';
-import { CliError } from '../common/errors.js';
-import { type Colors, print } from '../common/output.js';
-import { loadConfig, withConfigFlags } from '../node/config-flags.js';
-import { DEV_CHILD_VARIABLE } from '../node/runtime-flags.js';
-import { renderTable } from '../render/table.js';
+import type { ConfigValue } from '../../config/config.ts';
+import { booleanOption, type GlobalOptions } from '../args/options.ts';
+import { parseDuration } from '../args/values.ts';
+import { CliError } from '../common/errors.ts';
+import { type Colors, print } from '../common/output.ts';
+import { loadConfig, withConfigFlags } from '../node/config-flags.ts';
+import { DEV_CHILD_VARIABLE } from '../node/runtime-flags.ts';
+import { renderTable } from '../render/table.ts';
 
 /** The published LevelDB serves damaged data as if it were intact. That is acceptable only under `dev` and `chaos`. */
 async function refuseUnverifiedStorage(): Promise<void> {
-  const { isFallback, reason } = (await import('../../storage/engine/index.js')).levelBuild();
+  const { isFallback, reason } = (await import('../../storage/engine/index.ts')).levelBuild();
   if (isFallback && process.env[DEV_CHILD_VARIABLE] !== '1')
     throw new CliError(`refusing to start without checksums on data files: ${reason}`);
 }
@@ -20,7 +20,7 @@ export const nodeCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command('node', 'Run a node in the foreground', withConfigFlags, async (args) => {
     const loaded = await loadConfig(args);
     await refuseUnverifiedStorage();
-    const { runNode } = await import('../node/run-node.js');
+    const { runNode } = await import('../node/run-node.ts');
     await runNode(loaded.config);
   });
 
@@ -31,7 +31,7 @@ export const probeCommand = (yargs: Argv<GlobalOptions>) =>
     (command) => withConfigFlags(command).option('ready', booleanOption('Also require it to be ready')),
     async (args) => {
       const { config } = await loadConfig(args);
-      const { probe } = await import('../node/probe.js');
+      const { probe } = await import('../node/probe.ts');
       await probe(config, args.ready ? '/readyz' : '/livez', parseDuration('--timeout', args.timeout));
     },
   );

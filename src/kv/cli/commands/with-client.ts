@@ -1,9 +1,9 @@
 /** Provides a client for the duration of a command. Imports it lazily, to keep `--help` and usage errors fast. */
 import { readFileSync, writeFileSync } from 'node:fs';
-import { decodeUtf8 } from '../../api/text/utf8.js';
-import type { QuorateClient } from '../../client/index.js';
-import { connectionOptions } from '../args/connection.js';
-import { type GlobalOptions, timeoutMsOf } from '../args/options.js';
+import { decodeUtf8 } from '../../api/text/utf8.ts';
+import type { QuorateClient } from '../../client/index.ts';
+import { connectionOptions } from '../args/connection.ts';
+import { type GlobalOptions, timeoutMsOf } from '../args/options.ts';
 
 /** Creates the file if necessary. Saves the token after a failure too, since a failed condition also reveals state. */
 async function inSession<T>(
@@ -30,7 +30,7 @@ export async function withClient<T>(
 ): Promise<T> {
   const connection = connectionOptions(globals, env);
   const timeoutMs = timeoutMsOf(globals);
-  const { QuorateClient } = await import('../../client/index.js');
+  const { QuorateClient } = await import('../../client/index.ts');
   const clusterId = globals['cluster-id'] ?? (env['QUORATE_CLUSTER_ID'] || undefined);
   const identity = { clusterId, followRestore: followRestore && clusterId === undefined };
   // Fetching the shard map does not pay off for a few requests: any node forwards them. A command that runs for

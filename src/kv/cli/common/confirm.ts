@@ -1,9 +1,9 @@
 /** Asks the operator on the terminal. */
-import { hasCode } from '../../client/errors.js';
-import type { QuorateClient } from '../../client/index.js';
-import { plural } from '../render/format.js';
-import { CliError, ExitCode } from './errors.js';
-import { info } from './output.js';
+import { hasCode } from '../../client/errors.ts';
+import type { QuorateClient } from '../../client/index.ts';
+import { plural } from '../render/format.ts';
+import { CliError, ExitCode } from './errors.ts';
+import { info } from './output.ts';
 
 /** Prints the prompt on stderr, and resolves to the next line of stdin, without surrounding white space. */
 export async function ask(prompt: string): Promise<string> {

@@ -1,5 +1,5 @@
 /** Maps errors to an exit code and a one-line message with a hint on what to do. */
-import type { ErrorCode, QuorateError } from '../../client/index.js';
+import type { ErrorCode, QuorateError } from '../../client/index.ts';
 
 export const ExitCode = { Ok: 0, Failed: 1, Usage: 2, OutcomeUnknown: 3 } as const;
 export type ExitCode = (typeof ExitCode)[keyof typeof ExitCode];

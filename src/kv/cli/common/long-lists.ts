@@ -4,7 +4,7 @@ import { appendFileSync, createReadStream, openSync, unlinkSync } from 'node:fs'
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { print, write } from './output.js';
+import { print, write } from './output.ts';
 
 const MAX_BUFFERED_CHARACTERS = 4 * 1024 * 1024;
 

@@ -5,7 +5,7 @@
 
 import { existsSync, mkdirSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
-import { CliError } from './errors.js';
+import { CliError } from './errors.ts';
 
 /** @param mode applies neither to the parents nor to a directory that exists */
 export function makeDirectory(path: string, mode = 0o777): void {

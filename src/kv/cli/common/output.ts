@@ -1,18 +1,25 @@
 /** Writes results to stdout and diagnostics to stderr. No text that passes through here can control a terminal. */
 
 import { once } from 'node:events';
-import pc from 'picocolors';
-import { escapeControls } from '../../api/text/terminal.js';
-import { withoutPasswords } from '../../api/text/url.js';
-import { type CliError, ExitCode } from './errors.js';
+import { styleText } from 'node:util';
+import { escapeControls } from '../../api/text/terminal.ts';
+import { withoutPasswords } from '../../api/text/url.ts';
+import { type CliError, ExitCode } from './errors.ts';
 
 export type OutputFormat = 'table' | 'json' | 'yaml';
-export type Colors = ReturnType<typeof pc.createColors>;
 
-/** Enables colors only on a terminal without `NO_COLOR`. picocolors alone would also color pipes when `CI` is set. */
+const STYLES = ['bold', 'dim', 'red', 'green', 'yellow', 'blue', 'magenta', 'cyan'] as const;
+export type Colors = Record<(typeof STYLES)[number], (text: string) => string>;
+
+const colorsWith = (apply: (style: keyof Colors, text: string) => string): Colors =>
+  Object.fromEntries(STYLES.map((style) => [style, (text: string) => apply(style, text)])) as Colors;
+export const COLORED = colorsWith((style, text) => styleText(style, text, { validateStream: false }));
+export const PLAIN = colorsWith((_, text) => text);
+
+/** Enables colors only on a terminal without `NO_COLOR`. `styleText` alone would also color pipes with `FORCE_COLOR`. */
 export function colorsFor(stream: NodeJS.WriteStream): Colors {
   const { NO_COLOR, TERM } = process.env;
-  return pc.createColors(stream.isTTY === true && (NO_COLOR === undefined || NO_COLOR === '') && TERM !== 'dumb');
+  return stream.isTTY && !NO_COLOR && TERM !== 'dumb' ? COLORED : PLAIN;
 }
 
 /** The sequences for bold, dim and the colors from red to cyan, and those that end them. None of them can hide text. */
@@ -21,7 +28,7 @@ const STYLE = /(\x1b\[(?:[12]|22|3[1-69])m)/;
 
 /** Escapes all control characters except those of the styles that `colorsFor` produces for the stream. */
 function displayable(text: string, stream: NodeJS.WriteStream): string {
-  if (!colorsFor(stream).isColorSupported) return escapeControls(text);
+  if (colorsFor(stream) === PLAIN) return escapeControls(text);
   return text
     .split(STYLE)
     .map((part, index) => (index % 2 === 0 ? escapeControls(part) : part))

@@ -30,9 +30,9 @@ import {
 import { dirname, join, resolve } from 'node:path';
 import { stringify } from 'yaml';
 import * as z from 'zod';
-import { outdatedDirectoryMessage } from '../../config/outdated-directory.js';
-import { CliError } from '../common/errors.js';
-import { makeDirectory } from '../common/make-directory.js';
+import { outdatedDirectoryMessage } from '../../config/outdated-directory.ts';
+import { CliError } from '../common/errors.ts';
+import { makeDirectory } from '../common/make-directory.ts';
 
 const FORMAT = 2;
 const MARKER = 'quorate-dev.json';

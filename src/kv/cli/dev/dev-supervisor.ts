@@ -2,11 +2,11 @@
 
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ClusterView, HttpSend } from '../../client/index.js';
-import { CliError } from '../common/errors.js';
-import type { NodeFiles } from './dev-directory.js';
-import { NodeProcess } from './node-process.js';
-import { probeCluster } from './readiness.js';
+import type { ClusterView, HttpSend } from '../../client/index.ts';
+import { CliError } from '../common/errors.ts';
+import type { NodeFiles } from './dev-directory.ts';
+import { NodeProcess } from './node-process.ts';
+import { probeCluster } from './readiness.ts';
 
 const POLL_MS = 150;
 const REMINDER_INTERVAL_MS = 15_000;

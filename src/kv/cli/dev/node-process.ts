@@ -2,10 +2,10 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, existsSync, openSync, statSync } from 'node:fs';
-import { renamePathBlocking } from '../../../file-system.js';
-import { environmentName } from '../../config/config-settings.js';
-import { ALLOCATOR_VARIABLES, DEV_CHILD_VARIABLE } from '../node/runtime-flags.js';
-import type { NodeFiles } from './dev-directory.js';
+import { renamePathBlocking } from '../../../file-system.ts';
+import { environmentName } from '../../config/config-settings.ts';
+import { ALLOCATOR_VARIABLES, DEV_CHILD_VARIABLE } from '../node/runtime-flags.ts';
+import type { NodeFiles } from './dev-directory.ts';
 
 const BACKOFF_MS = { first: 500, max: 10_000 } as const;
 /** Uptime after which the backoff and crash count reset. */

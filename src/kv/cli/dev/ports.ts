@@ -2,7 +2,7 @@
 
 import { createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CliError } from '../common/errors.js';
+import { CliError } from '../common/errors.ts';
 
 const HOST = '127.0.0.1';
 const RETRY_MS = 100;

@@ -1,5 +1,5 @@
 /** Checks that every node of a development cluster is ready and every Raft group has a leader. */
-import { type ClusterView, type HttpResponse, type HttpSend, QuorateClient } from '../../client/index.js';
+import { type ClusterView, type HttpResponse, type HttpSend, QuorateClient } from '../../client/index.ts';
 
 const PROBE_MS = 1_000;
 

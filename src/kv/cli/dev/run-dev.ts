@@ -1,14 +1,14 @@
 /** Implements `quorate dev`: prepares the directory, starts the cluster and runs until a signal arrives. */
 
 import { join, resolve } from 'node:path';
-import { createAxiosSend } from '../../client/index.js';
-import { writeSecretFile } from '../../config/secret-file.js';
-import type { LocalSecurity } from '../../config/tls/cert-directory.js';
-import { UsageError } from '../common/errors.js';
-import { info, type OutputFormat, print, warn } from '../common/output.js';
-import { CURL, exportLine, shellWord, variablePrefix } from '../common/shell.js';
-import { waitForSignal } from '../common/stop-signals.js';
-import { twoReplicaWarning } from '../render/cluster.js';
+import { createAxiosSend } from '../../client/index.ts';
+import { writeSecretFile } from '../../config/secret-file.ts';
+import type { LocalSecurity } from '../../config/tls/cert-directory.ts';
+import { UsageError } from '../common/errors.ts';
+import { info, type OutputFormat, print, warn } from '../common/output.ts';
+import { CURL, exportLine, shellWord, variablePrefix } from '../common/shell.ts';
+import { waitForSignal } from '../common/stop-signals.ts';
+import { twoReplicaWarning } from '../render/cluster.ts';
 import {
   type DirectoryLock,
   filesOf,
@@ -25,9 +25,9 @@ import {
   wipe,
   writeNodeConfigs,
   writeTopology,
-} from './dev-directory.js';
-import { DevSupervisor } from './dev-supervisor.js';
-import { checkPorts } from './ports.js';
+} from './dev-directory.ts';
+import { DevSupervisor } from './dev-supervisor.ts';
+import { checkPorts } from './ports.ts';
 
 /** A field is undefined if its flag was not given. */
 export interface DevOptions {
@@ -93,7 +93,7 @@ async function prepare(options: DevOptions, directory: string, lock: DirectoryLo
   // After all checks, so that a command that is rejected deletes nothing.
   if (options.fresh) wipe(directory);
   if (found === null) writeTopology(directory, topology);
-  const tls = secure ? await import('../../config/tls/cert-directory.js') : undefined;
+  const tls = secure ? await import('../../config/tls/cert-directory.ts') : undefined;
   const security = await tls?.secureLocalCluster(
     directory,
     nodes.map(({ id }) => id),

@@ -2,35 +2,19 @@
  * Finds V8's workers and LevelDB's compaction thread, which no throttle reaches, and lowers their priority. They belong
  * to the whole process, so a cluster that an application embeds leaves them alone. See docs/design/storage.md.
  */
-import { lstatSync, mkdtempSync, opendirSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { lstatSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ClassicLevel } from 'classic-level';
-import { levelBuild, lowerPriority } from '../../storage/engine/index.js';
+import { levelBuild, lowerPriority } from '../../storage/engine/index.ts';
 
 const THREADS = '/proc/self/task';
-const DEFAULT_V8_WORKERS = 4;
 const TEMPORARY_PREFIX = 'quorate-compaction-';
 const ABANDONED_AFTER_MS = 60_000;
 
-/** Returns the ids of the threads in the order of their creation. `readdirSync` would sort them. */
-function threadIds(): number[] {
-  const directory = opendirSync(THREADS);
-  const ids: number[] = [];
-  for (let entry = directory.readSync(); entry !== null; entry = directory.readSync()) ids.push(Number(entry.name));
-  directory.closeSync();
-  return ids;
-}
-
-function v8Workers(): number[] {
-  const ids = threadIds();
-  const named = ids.filter((id) => readFileSync(`${THREADS}/${id}/comm`, 'utf8').includes('V8Worker'));
-  if (named.length > 0) return named;
-  // Node.js 20 and 22 do not name their threads. They start the workers after the main thread and a timer thread.
-  const flags = [process.env['NODE_OPTIONS'], ...process.execArgv].join(' ');
-  const count = Number(/.*--v8[-_]pool[-_]size[= ](\d+)/.exec(flags)?.[1] ?? DEFAULT_V8_WORKERS);
-  return ids.slice(2, 2 + Math.max(1, count));
-}
+const threadIds = (): number[] => readdirSync(THREADS).map(Number);
+const v8Workers = (): number[] =>
+  threadIds().filter((id) => readFileSync(`${THREADS}/${id}/comm`, 'utf8').includes('V8Worker'));
 
 /** Deletes the temporary databases of this user's nodes that were stopped while they started. */
 function removeAbandoned(parent: string): void {

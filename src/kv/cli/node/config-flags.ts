@@ -1,10 +1,10 @@
 /** Defines `--config` and one flag per node setting, and loads the configuration from them. */
 
 import type { Argv } from 'yargs';
-import type { ConfigSources } from '../../config/config.js';
-import { flagName, SETTINGS } from '../../config/config-settings.js';
-import { valueOption } from '../args/options.js';
-import { CliError } from '../common/errors.js';
+import type { ConfigSources } from '../../config/config.ts';
+import { flagName, SETTINGS } from '../../config/config-settings.ts';
+import { valueOption } from '../args/options.ts';
+import { CliError } from '../common/errors.ts';
 
 export function withConfigFlags<T>(yargs: Argv<T>): Argv<T & { config: string | undefined }> {
   const withFile = yargs.option('config', valueOption('YAML configuration file (env: QUORATE_CONFIG)'));
@@ -30,7 +30,7 @@ function configSources(args: object, env: NodeJS.ProcessEnv): ConfigSources {
 
 /** Loads the configuration from parsed flags, the environment and the file. Throws `CliError` if it is invalid. */
 export async function loadConfig(args: object) {
-  const { loadNodeConfig } = await import('../../config/config.js');
+  const { loadNodeConfig } = await import('../../config/config.ts');
   const sources = configSources(args, process.env);
   const loaded = loadNodeConfig(sources);
   if (loaded.ok) return loaded;

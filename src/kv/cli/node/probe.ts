@@ -2,8 +2,8 @@
 import { once } from 'node:events';
 import { get as getHttp, type IncomingMessage } from 'node:http';
 import { get as getHttps } from 'node:https';
-import type { NodeConfig } from '../../config/config.js';
-import { CliError } from '../common/errors.js';
+import type { NodeConfig } from '../../config/config.ts';
+import { CliError } from '../common/errors.ts';
 
 /** @throws CliError unless the node responds with status 200 in time */
 export async function probe({ listen, tls }: NodeConfig, path: string, timeoutMs: number): Promise<void> {

@@ -1,19 +1,19 @@
 /** Runs a node until a signal arrives, its dev supervisor exits or a fatal error occurs. */
 
-import { DiskStalledError } from '../../cluster/peers/node-health.js';
-import type { NodeConfig } from '../../config/config.js';
-import { containerBytes } from '../../config/resources/process-limits.js';
-import { diskResponds } from '../../node/disk-probe.js';
-import { DATA_DIR_MODE } from '../../node/identity.js';
-import { startNode } from '../../node/index.js';
-import { describeError } from '../common/errors.js';
-import { makeDirectory } from '../common/make-directory.js';
-import { info } from '../common/output.js';
-import { waitForSignal } from '../common/stop-signals.js';
-import { lowerBackgroundThreads } from './background-threads.js';
-import { limitGarbage } from './garbage-limit.js';
-import { DEV_CHILD_VARIABLE } from './runtime-flags.js';
-import { killProcess, startWatchdog } from './watchdog.js';
+import { DiskStalledError } from '../../cluster/peers/node-health.ts';
+import type { NodeConfig } from '../../config/config.ts';
+import { containerBytes } from '../../config/resources/process-limits.ts';
+import { diskResponds } from '../../node/disk-probe.ts';
+import { DATA_DIR_MODE } from '../../node/identity.ts';
+import { startNode } from '../../node/index.ts';
+import { describeError } from '../common/errors.ts';
+import { makeDirectory } from '../common/make-directory.ts';
+import { info } from '../common/output.ts';
+import { waitForSignal } from '../common/stop-signals.ts';
+import { lowerBackgroundThreads } from './background-threads.ts';
+import { limitGarbage } from './garbage-limit.ts';
+import { DEV_CHILD_VARIABLE } from './runtime-flags.ts';
+import { killProcess, startWatchdog } from './watchdog.ts';
 
 /** Shutdown deadline when no supervisor is left to send SIGKILL. */
 const ORPHAN_GRACE_MS = 4_000;

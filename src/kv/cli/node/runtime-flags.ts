@@ -34,9 +34,6 @@ export const ALLOCATOR_VARIABLES = { MALLOC_ARENA_MAX: '2' };
 
 const nameOf = (flag: string): string => flag.replaceAll('_', '-').replace(/^--(no-)?|=.*/g, '');
 
-/** Available from Node.js 22.15, except on Windows. */
-type Execve = (file: string, args: readonly string[], env: NodeJS.ProcessEnv) => never;
-
 /** Applies the settings that the user has not chosen. Where possible, it restarts the program under the same pid. */
 export function tuneRuntime(): void {
   const { env, execPath, execArgv, argv } = process;
@@ -45,11 +42,10 @@ export function tuneRuntime(): void {
   const missing = (flags: readonly string[]): string[] => flags.filter((flag) => !given.includes(nameOf(flag)));
   // `execve` would close the IPC channel to a process manager.
   if (missing(NODE_FLAGS).length > 0 && process.channel === undefined && process.platform !== 'win32') {
-    (process as { execve?: Execve }).execve?.(
-      execPath,
-      [execPath, ...missing(NODE_FLAGS), ...execArgv, ...argv.slice(1)],
-      { ...ALLOCATOR_VARIABLES, ...env },
-    );
+    process.execve!(execPath, [execPath, ...missing(NODE_FLAGS), ...execArgv, ...argv.slice(1)], {
+      ...ALLOCATOR_VARIABLES,
+      ...env,
+    });
   }
   const { setFlagsFromString } = process.getBuiltinModule('node:v8');
   for (const flag of missing([...RUNTIME_FLAGS, FAST_GROWTH_FLAG])) setFlagsFromString(flag);

@@ -1,8 +1,8 @@
 /** Renders roles and tokens. */
-import type { AccessChanges, Grant, IdentityView, Limits, RoleView, TokenView } from '../../client/index.js';
-import type { Colors } from '../common/output.js';
-import { byteText, printable } from './format.js';
-import { renderTable } from './table.js';
+import type { AccessChanges, Grant, IdentityView, Limits, RoleView, TokenView } from '../../client/index.ts';
+import type { Colors } from '../common/output.ts';
+import { byteText, printable } from './format.ts';
+import { renderTable } from './table.ts';
 
 const BUILT_IN: Readonly<Record<string, string>> = {
   admin: 'everything',

@@ -1,8 +1,8 @@
 /** Renders the cleanup that follows a plan. */
-import type { PlanView } from '../../client/index.js';
-import type { Colors } from '../common/output.js';
-import { byteText, plural } from './format.js';
-import { numeric, renderTable } from './table.js';
+import type { PlanView } from '../../client/index.ts';
+import type { Colors } from '../common/output.ts';
+import { byteText, plural } from './format.ts';
+import { numeric, renderTable } from './table.ts';
 
 type Cleanup = NonNullable<PlanView['cleanup']>;
 

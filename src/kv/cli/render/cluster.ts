@@ -1,9 +1,9 @@
 /** Renders the node table, snapshot transfers and warnings about reduced redundancy. */
-import type { SnapshotTransferView } from '../../api/index.js';
-import type { ClusterView, NodeView } from '../../client/index.js';
-import type { Colors } from '../common/output.js';
-import { byteText, durationText, labelText, plural } from './format.js';
-import { numeric, renderTable } from './table.js';
+import type { SnapshotTransferView } from '../../api/index.ts';
+import type { ClusterView, NodeView } from '../../client/index.ts';
+import type { Colors } from '../common/output.ts';
+import { byteText, durationText, labelText, plural } from './format.ts';
+import { numeric, renderTable } from './table.ts';
 
 function nodeStateText(colors: Colors, state: string): string {
   return state === 'healthy' ? colors.green(state) : state === 'down' ? colors.red(state) : colors.yellow(state);

@@ -1,8 +1,8 @@
 /** Formats keys, sizes, durations and other values for display. Unknown (null) values show as `-`. */
 
 import { isUtf8 } from 'node:buffer';
-import { parseSlots, type SlotRanges } from '../../../shardctrl/model/slot-ranges.js';
-import type { ListedKey } from '../../client/index.js';
+import { parseSlots, type SlotRanges } from '../../../shardctrl/model/slot-ranges.ts';
+import type { ListedKey } from '../../client/index.ts';
 
 /** Encodes bytes for JSON: as text if they are valid UTF-8, otherwise as base64. */
 export function encodedBytes(bytes: Uint8Array): { readonly text: string; readonly encoding: 'utf8' | 'base64' } {

@@ -1,8 +1,8 @@
 /** Renders the request rates of shards and of the hottest slots and keys. */
-import type { HotView } from '../../client/index.js';
-import type { Colors } from '../common/output.js';
-import { percentText, printable } from './format.js';
-import { numeric, renderTable } from './table.js';
+import type { HotView } from '../../client/index.ts';
+import type { Colors } from '../common/output.ts';
+import { percentText, printable } from './format.ts';
+import { numeric, renderTable } from './table.ts';
 
 const SHARDS = ['SHARD', numeric('READS/S'), numeric('WRITES/S'), numeric('SHARE')];
 const SLOTS = [numeric('SLOT'), ...SHARDS];

@@ -1,9 +1,9 @@
 /** Renders the version, CPU, memory, disk latency and clock offset of each node. */
-import { type Concern, concernsOf, mixedVersions } from '../../api/telemetry/node-concerns.js';
-import type { NodeView, StatsView } from '../../client/index.js';
-import type { Colors } from '../common/output.js';
-import { byteText, durationText, percentText } from './format.js';
-import { numeric, renderTable } from './table.js';
+import { type Concern, concernsOf, mixedVersions } from '../../api/telemetry/node-concerns.ts';
+import type { NodeView, StatsView } from '../../client/index.ts';
+import type { Colors } from '../common/output.ts';
+import { byteText, durationText, percentText } from './format.ts';
+import { numeric, renderTable } from './table.ts';
 
 const COLUMNS = [
   'NODE',

@@ -1,6 +1,6 @@
 /** Renders what clients noticed of a plan. */
-import type { LatencyView, PlanView } from '../../client/index.js';
-import { durationText, plural } from './format.js';
+import type { LatencyView, PlanView } from '../../client/index.ts';
+import { durationText, plural } from './format.ts';
 
 /** With fewer requests, the 99th percentile is simply the slowest one. */
 const MIN_REQUESTS = 100;

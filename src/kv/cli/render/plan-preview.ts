@@ -1,9 +1,9 @@
 /** Renders a plan before it starts: moves, new shards, resulting distribution and estimated duration. */
-import { listText } from '../../api/text/list.js';
-import type { PlanMoveView, PlanView } from '../../client/index.js';
-import type { Colors } from '../common/output.js';
-import { byteText, countText, durationText, plural, shorten } from './format.js';
-import { numeric, renderTable } from './table.js';
+import { listText } from '../../api/text/list.ts';
+import type { PlanMoveView, PlanView } from '../../client/index.ts';
+import type { Colors } from '../common/output.ts';
+import { byteText, countText, durationText, plural, shorten } from './format.ts';
+import { numeric, renderTable } from './table.ts';
 
 type Balance = NonNullable<PlanView['balance']>[number];
 type NewShard = NonNullable<PlanView['new_shards']>[number];

@@ -1,8 +1,8 @@
 /** Shows the progress of a running plan, as one bar per move or as log lines. */
-import type { PlanMoveView, PlanView } from '../../client/index.js';
-import { info } from '../common/output.js';
-import { MAX_ROWS, replicaChangeLines } from './plan-preview.js';
-import { amountText, isFinished, movesDoneText, planStateText, rateAndEta } from './plan-status.js';
+import type { PlanMoveView, PlanView } from '../../client/index.ts';
+import { info } from '../common/output.ts';
+import { MAX_ROWS, replicaChangeLines } from './plan-preview.ts';
+import { amountText, isFinished, movesDoneText, planStateText, rateAndEta } from './plan-status.ts';
 
 export interface PlanProgress {
   show(plan: PlanView): void;

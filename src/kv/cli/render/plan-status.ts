@@ -1,9 +1,9 @@
 /** Renders a started plan: the state of its moves, their outcome after a cancellation, and batch receipts. */
-import type { PlanMoveView, PlanView, ReceiptView } from '../../client/index.js';
-import type { Colors } from '../common/output.js';
-import { cleanupSummary } from './cleanup.js';
-import { byteText, countText, durationText, plural, shorten } from './format.js';
-import { impactLines } from './plan-impact.js';
+import type { PlanMoveView, PlanView, ReceiptView } from '../../client/index.ts';
+import type { Colors } from '../common/output.ts';
+import { cleanupSummary } from './cleanup.ts';
+import { byteText, countText, durationText, plural, shorten } from './format.ts';
+import { impactLines } from './plan-impact.ts';
 import {
   abridged,
   estimateText,
@@ -15,8 +15,8 @@ import {
   replicaChangeList,
   SIZE_COLUMNS,
   speedText,
-} from './plan-preview.js';
-import { numeric, renderTable } from './table.js';
+} from './plan-preview.ts';
+import { numeric, renderTable } from './table.ts';
 
 const MOVE_COLUMNS = [
   ...PLAN_COLUMNS,

@@ -1,6 +1,6 @@
 /** Shows progress on stderr. A temporary status line, with an optional bar, appears only on a terminal. */
-import { info } from '../common/output.js';
-import { percentText, plural } from './format.js';
+import { info } from '../common/output.ts';
+import { percentText, plural } from './format.ts';
 
 export interface ProgressLine {
   /** `done` ranges from 0 to `total`. */

@@ -1,8 +1,8 @@
 /** Renders the preview or the result of `quorate recover`. */
-import type { RecoveryView } from '../../client/index.js';
-import type { Colors } from '../common/output.js';
-import { countText } from './format.js';
-import { renderTable } from './table.js';
+import type { RecoveryView } from '../../client/index.ts';
+import type { Colors } from '../common/output.ts';
+import { countText } from './format.ts';
+import { renderTable } from './table.ts';
 
 const COPIES = {
   complete: 'a migration was interrupted; writes to a lost newer copy are lost',

@@ -1,10 +1,10 @@
 /** Renders `quorate map --ring`: the slot space as a bar with one letter per shard, then shard and node tables. */
 
-import { countSlots, SLOT_COUNT, type SlotRanges } from '../../../shardctrl/model/slot-ranges.js';
-import type { ClusterView, MapView } from '../../client/index.js';
-import type { Colors } from '../common/output.js';
-import { percentText, shorten, slotRanges } from './format.js';
-import { numeric, renderTable } from './table.js';
+import { countSlots, SLOT_COUNT, type SlotRanges } from '../../../shardctrl/model/slot-ranges.ts';
+import type { ClusterView, MapView } from '../../client/index.ts';
+import type { Colors } from '../common/output.ts';
+import { percentText, shorten, slotRanges } from './format.ts';
+import { numeric, renderTable } from './table.ts';
 
 const CELLS = 64;
 const CELL_SLOTS = SLOT_COUNT / CELLS;

@@ -1,8 +1,8 @@
 /** Reports the keys that an import has left out. */
-import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
-import { REDIS_DATABASES } from '../../api/redis/redis-keys.js';
-import type { SkippedGroup } from '../../tools/import/skipped-keys.js';
-import { keyFields, plural, printable } from './format.js';
+import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.ts';
+import { REDIS_DATABASES } from '../../api/redis/redis-keys.ts';
+import type { SkippedGroup } from '../../tools/import/skipped-keys.ts';
+import { keyFields, plural, printable } from './format.ts';
 
 const EXAMPLES_SHOWN = 10;
 

@@ -1,5 +1,5 @@
 /** Renders borderless tables that are easy to process with awk. */
-import type { Colors } from '../common/output.js';
+import type { Colors } from '../common/output.ts';
 
 /** A plain title gives a left-aligned column. */
 type Column = string | { readonly title: string; readonly right: true };

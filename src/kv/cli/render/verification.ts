@@ -5,10 +5,10 @@ import type {
   VerifyReplicaView,
   VerifyShardView,
   VerifyView,
-} from '../../client/index.js';
-import type { Colors } from '../common/output.js';
-import { byteText, countText, printable, shorten } from './format.js';
-import { numeric, renderTable } from './table.js';
+} from '../../client/index.ts';
+import type { Colors } from '../common/output.ts';
+import { byteText, countText, printable, shorten } from './format.ts';
+import { numeric, renderTable } from './table.ts';
 
 const SLOTS_WIDTH = 40;
 

@@ -1,5 +1,5 @@
 /** The client's methods for roles and tokens. All but `whoami` need the admin role. */
-import type { Grant, Limits } from '../../api/auth/access.js';
+import type { Grant, Limits } from '../../api/auth/access.ts';
 import type {
   AccessChanges,
   AccessSnapshot,
@@ -7,10 +7,10 @@ import type {
   NewTokenView,
   RoleView,
   TokenView,
-} from '../../api/index.js';
-import { checkOptions, type OptionTypes, STRING, TTL_OPTIONS, type TtlOptions, ttlMsOf } from '../arguments.js';
-import type { CallOptions } from '../types.js';
-import type { AdminOperation, AdminRequest, AdminResponse } from './admin-request.js';
+} from '../../api/index.ts';
+import { checkOptions, type OptionTypes, STRING, TTL_OPTIONS, type TtlOptions, ttlMsOf } from '../arguments.ts';
+import type { CallOptions } from '../types.ts';
+import type { AdminOperation, AdminRequest, AdminResponse } from './admin-request.ts';
 
 /** Without a TTL, the token does not expire. */
 export interface TokenOptions extends TtlOptions {

@@ -23,21 +23,21 @@ import type {
   UpgradeView,
   VerifyRunsView,
   VerifyView,
-} from '../../api/index.js';
-import { CALL_OPTIONS, checkOptions, checkType, type KeyInput, keyBytes } from '../arguments.js';
-import type { Call } from '../calls/call.js';
-import type { ClientContext } from '../context.js';
-import { hasCode } from '../errors.js';
-import { readView } from '../responses.js';
-import type { CallOptions } from '../types.js';
-import { AccessClient } from './access-client.js';
+} from '../../api/index.ts';
+import { CALL_OPTIONS, checkOptions, checkType, type KeyInput, keyBytes } from '../arguments.ts';
+import type { Call } from '../calls/call.ts';
+import type { ClientContext } from '../context.ts';
+import { hasCode } from '../errors.ts';
+import { readView } from '../responses.ts';
+import type { CallOptions } from '../types.ts';
+import { AccessClient } from './access-client.ts';
 import {
   type AdminOperation,
   type AdminRequest,
   type AdminResponse,
   BINARY_TYPE,
   encodeAdminRequest,
-} from './admin-request.js';
+} from './admin-request.ts';
 import type {
   BalanceOptions,
   BalanceSettingsOptions,
@@ -54,7 +54,7 @@ import type {
   StatsOptions,
   UndoOptions,
   VerifyOptions,
-} from './types.js';
+} from './types.ts';
 
 export type PlanHistory = NonNullable<PlanView['history']>;
 

@@ -2,10 +2,10 @@
  * Encodes calls of admin routes. A route is identified by its method and path, which the compiler checks against the
  * route table. Only the table's types are imported, so the client does not load the schemas.
  */
-import type { AdminOperations } from '../../api/index.js';
-import { checkType } from '../arguments.js';
-import { type Call, jsonBody } from '../calls/call.js';
-import { encodeBytes } from '../key-path.js';
+import type { AdminOperations } from '../../api/index.ts';
+import { checkType } from '../arguments.ts';
+import { type Call, jsonBody } from '../calls/call.ts';
+import { encodeBytes } from '../key-path.ts';
 
 /** The method and path of an admin route, such as `GET /v1/admin/reshard/{id}`. */
 export type AdminOperation = keyof AdminOperations;

@@ -1,5 +1,5 @@
 /** Options of the administrative methods. */
-import type { CallOptions } from '../types.js';
+import type { CallOptions } from '../types.ts';
 
 export interface StatsOptions extends CallOptions {
   /** Seconds of history, at most 300, which is the default. */

@@ -1,7 +1,7 @@
 /** Classifies the way in which an attempt has ended. docs/design/routing.md has the same table. */
-import { type Problem, readProblem, withOrigin } from '../errors.js';
-import { type HttpResponse, NotSent, TlsFailure } from '../transport/http-send.js';
-import type { Attempt } from './call.js';
+import { type Problem, readProblem, withOrigin } from '../errors.ts';
+import { type HttpResponse, NotSent, TlsFailure } from '../transport/http-send.ts';
+import type { Attempt } from './call.ts';
 
 interface Consequences {
   /** If true, only an idempotent call is retried. */

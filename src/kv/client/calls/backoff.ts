@@ -1,5 +1,5 @@
 /** Exponential backoff with jitter. */
-import type { ClientRandom } from '../system-ports.js';
+import type { ClientRandom } from '../system-ports.ts';
 
 const BACKOFF_MS = { first: 20, max: 1_000 } as const;
 

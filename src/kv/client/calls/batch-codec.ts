@@ -1,8 +1,8 @@
 /** Joins calls into a `POST /v1/batch`, and splits its outcome into one attempt per call. */
-import type { OpResult } from '../../api/index.js';
-import { readResults } from '../responses.js';
-import { classifyAttempt } from './attempt-outcome.js';
-import { type Attempt, type Call, type CallResponse, jsonBody } from './call.js';
+import type { OpResult } from '../../api/index.ts';
+import { readResults } from '../responses.ts';
+import { classifyAttempt } from './attempt-outcome.ts';
+import { type Attempt, type Call, type CallResponse, jsonBody } from './call.ts';
 
 const NO_BODY = Buffer.alloc(0);
 

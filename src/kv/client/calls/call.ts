@@ -1,7 +1,7 @@
 /** A call to the cluster, and the attempts that are made for it. */
-import type { BatchOp, ErrorCode, OpResult } from '../../api/index.js';
-import type { HttpRequest, HttpResponse } from '../transport/http-send.js';
-import type { ActiveTrace } from './active-trace.js';
+import type { BatchOp, ErrorCode, OpResult } from '../../api/index.ts';
+import type { HttpRequest, HttpResponse } from '../transport/http-send.ts';
+import type { ActiveTrace } from './active-trace.ts';
 
 /**
  * Why a call can be retried after an attempt that may have been applied.

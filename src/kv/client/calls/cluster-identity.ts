@@ -2,11 +2,11 @@
  * Decides which cluster the client's requests are meant for. An address is no identity, because a node of another
  * cluster can take it over. See docs/design/routing.md.
  */
-import { ignore, sleep } from '../abort.js';
-import type { ClientClock } from '../system-ports.js';
-import type { HttpSend } from '../transport/http-send.js';
-import type { LeaderDirectory } from './leader-directory.js';
-import { probe } from './probe.js';
+import { ignore, sleep } from '../abort.ts';
+import type { ClientClock } from '../system-ports.ts';
+import type { HttpSend } from '../transport/http-send.ts';
+import type { LeaderDirectory } from './leader-directory.ts';
+import { probe } from './probe.ts';
 
 const PROBE_TIMEOUT_MS = 2_000;
 /** Once half of the endpoints have responded, a new client waits at most this long for the others. */

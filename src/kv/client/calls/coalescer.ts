@@ -5,14 +5,14 @@
  * algorithm, a call waits only while earlier requests are in flight. A batch returns with its slowest operation, so
  * each shard has its own queues.
  */
-import { ignore, onAbort, sleep } from '../abort.js';
-import type { ClientClock, ClientTimer } from '../system-ports.js';
-import { NotSent } from '../transport/http-send.js';
-import { classifyAttempt } from './attempt-outcome.js';
-import { batchCall, splitBatch } from './batch-codec.js';
-import type { Attempt, AttemptPlan, Call } from './call.js';
-import type { Dispatcher } from './dispatcher.js';
-import type { LeaderDirectory } from './leader-directory.js';
+import { ignore, onAbort, sleep } from '../abort.ts';
+import type { ClientClock, ClientTimer } from '../system-ports.ts';
+import { NotSent } from '../transport/http-send.ts';
+import { classifyAttempt } from './attempt-outcome.ts';
+import { batchCall, splitBatch } from './batch-codec.ts';
+import type { Attempt, AttemptPlan, Call } from './call.ts';
+import type { Dispatcher } from './dispatcher.ts';
+import type { LeaderDirectory } from './leader-directory.ts';
 
 /** Requests in flight from one queue before further calls wait. */
 const MAX_IN_FLIGHT = 2;

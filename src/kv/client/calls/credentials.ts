@@ -4,11 +4,11 @@
  * A lease or an idempotency record belongs to the token that created it, its *owner*. After a rotation, a request for
  * one of them therefore carries both tokens: the current one gives the rights, and the former one proves ownership.
  */
-import { leaseTtlMs } from '../../api/data/leases.js';
-import { checkedWord } from '../arguments.js';
-import type { ClientClock } from '../system-ports.js';
-import type { QuorateClientOptions } from '../types.js';
-import type { Call } from './call.js';
+import { leaseTtlMs } from '../../api/data/leases.ts';
+import { checkedWord } from '../arguments.ts';
+import type { ClientClock } from '../system-ports.ts';
+import type { QuorateClientOptions } from '../types.ts';
+import type { Call } from './call.ts';
 
 /**
  * How long a rejected token is tried again if there is no other one. During a rotation, each node and each client

@@ -1,15 +1,15 @@
 /** Sends one attempt to the best node, and updates the leader directory and the session from its response. */
-import type { RoutingView } from '../../api/index.js';
-import { childController, ignore, sleep } from '../abort.js';
-import type { ClientClock } from '../system-ports.js';
-import { type HttpSend, TlsFailure } from '../transport/http-send.js';
-import { classifyAttempt, isFromNode, isOutsideCluster } from './attempt-outcome.js';
-import type { Attempt, AttemptPlan, Call } from './call.js';
-import type { ClusterIdentity } from './cluster-identity.js';
-import type { Credentials } from './credentials.js';
-import { type LeaderDirectory, SILENCE_MS } from './leader-directory.js';
-import type { NodeProbes } from './node-probes.js';
-import type { Session } from './session.js';
+import type { RoutingView } from '../../api/index.ts';
+import { childController, ignore, sleep } from '../abort.ts';
+import type { ClientClock } from '../system-ports.ts';
+import { type HttpSend, TlsFailure } from '../transport/http-send.ts';
+import { classifyAttempt, isFromNode, isOutsideCluster } from './attempt-outcome.ts';
+import type { Attempt, AttemptPlan, Call } from './call.ts';
+import type { ClusterIdentity } from './cluster-identity.ts';
+import type { Credentials } from './credentials.ts';
+import { type LeaderDirectory, SILENCE_MS } from './leader-directory.ts';
+import type { NodeProbes } from './node-probes.ts';
+import type { Session } from './session.ts';
 
 /** The server times out this much earlier than the client, so that its more informative error arrives. */
 const RESPONSE_MARGIN_MS = 250;

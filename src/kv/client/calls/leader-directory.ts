@@ -2,8 +2,8 @@
  * Chooses the node for each request from cached slot owners, leaders and recent failures. The cache is only a hint:
  * nodes forward requests, so a stale entry costs one extra hop.
  */
-import { parseSlots, SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
-import type { RoutingView } from '../../api/index.js';
+import { parseSlots, SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.ts';
+import type { RoutingView } from '../../api/index.ts';
 
 /** How long to avoid an unreachable node. Doubles with each consecutive failure. */
 const PENALTY_MS = { first: 250, max: 10_000 } as const;

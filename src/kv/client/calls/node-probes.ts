@@ -2,11 +2,11 @@
  * Probes the health endpoints of nodes, to decide whether a call should be retried on another node. That is done only
  * if a call is slow or a node has reported a shard as lost.
  */
-import type { ClientClock } from '../system-ports.js';
-import type { HttpResponse, HttpSend } from '../transport/http-send.js';
-import type { ClusterIdentity } from './cluster-identity.js';
-import type { LeaderDirectory } from './leader-directory.js';
-import { probe } from './probe.js';
+import type { ClientClock } from '../system-ports.ts';
+import type { HttpResponse, HttpSend } from '../transport/http-send.ts';
+import type { ClusterIdentity } from './cluster-identity.ts';
+import type { LeaderDirectory } from './leader-directory.ts';
+import { probe } from './probe.ts';
 
 const PROBE_TIMEOUT_MS = 300;
 /** How long the result of a round of probes is used. */

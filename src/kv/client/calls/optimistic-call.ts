@@ -2,14 +2,14 @@
  * Repeats the function of `transact` or `update` until it commits without a conflict. Calls of one client take turns,
  * and clients back off from each other. See docs/design/contention.md.
  */
-import { abortable, childController, sleep } from '../abort.js';
-import { CALL_OPTIONS, checkOptions } from '../arguments.js';
-import type { ClientContext } from '../context.js';
-import { clientError, hasCode, OutcomeUnknown } from '../errors.js';
-import type { ClientTimer } from '../system-ports.js';
-import type { CallOptions } from '../types.js';
-import type { KeyModes, Pace, Turn } from './key-turns.js';
-import { checkTimeout } from './retrying-caller.js';
+import { abortable, childController, sleep } from '../abort.ts';
+import { CALL_OPTIONS, checkOptions } from '../arguments.ts';
+import type { ClientContext } from '../context.ts';
+import { clientError, hasCode, OutcomeUnknown } from '../errors.ts';
+import type { ClientTimer } from '../system-ports.ts';
+import type { CallOptions } from '../types.ts';
+import type { KeyModes, Pace, Turn } from './key-turns.ts';
+import { checkTimeout } from './retrying-caller.ts';
 
 /** A turn may last twice as long as the call's first run and a commit, within these bounds. Then the next call starts. */
 const TURN_MS = { min: 1_000, max: 4_000 } as const;

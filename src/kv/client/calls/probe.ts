@@ -1,5 +1,5 @@
 /** Sends a request to a node's health endpoint. A probe carries no access token, because the address may not be trusted. */
-import type { HttpRequest, HttpResponse, HttpSend } from '../transport/http-send.js';
+import type { HttpRequest, HttpResponse, HttpSend } from '../transport/http-send.ts';
 
 /** Resolves to null if there is no response. */
 export function probe(

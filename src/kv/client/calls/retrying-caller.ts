@@ -4,12 +4,12 @@
  * This does not use a retry library: time and jitter must be injectable for the simulator, and the result depends on
  * all earlier attempts. Once one attempt may have been applied, a later failure is `OutcomeUnknown`.
  */
-import type { ErrorCode } from '../../api/index.js';
-import { abortable, childController, ignore, sleep } from '../abort.js';
-import { clusterReplaced, OutcomeUnknown, outlastsTimeout, type Problem, QuorateError } from '../errors.js';
-import type { ClientClock, ClientRandom } from '../system-ports.js';
-import type { CallOptions } from '../types.js';
-import { activeTrace } from './active-trace.js';
+import type { ErrorCode } from '../../api/index.ts';
+import { abortable, childController, ignore, sleep } from '../abort.ts';
+import { clusterReplaced, OutcomeUnknown, outlastsTimeout, type Problem, QuorateError } from '../errors.ts';
+import type { ClientClock, ClientRandom } from '../system-ports.ts';
+import type { CallOptions } from '../types.ts';
+import { activeTrace } from './active-trace.ts';
 import {
   awaitingToken,
   classifyAttempt,
@@ -17,15 +17,15 @@ import {
   isFromNode,
   isOutsideCluster,
   undecodable,
-} from './attempt-outcome.js';
-import { backoffMs } from './backoff.js';
-import type { Attempt, Call, CallResponse } from './call.js';
-import type { ClusterIdentity } from './cluster-identity.js';
-import type { Credentials } from './credentials.js';
-import type { Dispatcher } from './dispatcher.js';
-import type { LeaderDirectory } from './leader-directory.js';
-import type { NodeProbes } from './node-probes.js';
-import { type Leave, MAX_UNCOUNTED_BYTES, UploadWindow } from './upload-window.js';
+} from './attempt-outcome.ts';
+import { backoffMs } from './backoff.ts';
+import type { Attempt, Call, CallResponse } from './call.ts';
+import type { ClusterIdentity } from './cluster-identity.ts';
+import type { Credentials } from './credentials.ts';
+import type { Dispatcher } from './dispatcher.ts';
+import type { LeaderDirectory } from './leader-directory.ts';
+import type { NodeProbes } from './node-probes.ts';
+import { type Leave, MAX_UNCOUNTED_BYTES, UploadWindow } from './upload-window.ts';
 
 export interface CallerPorts {
   readonly sender: Pick<Dispatcher, 'attempt'>;

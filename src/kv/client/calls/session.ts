@@ -1,6 +1,6 @@
 /** Accumulates the session tokens of all responses. Concurrent calls return diverging tokens, so they are merged. */
-import { mergeSessionTokens, parseSessionToken } from '../../api/data/session-token.js';
-import { clientError } from '../errors.js';
+import { mergeSessionTokens, parseSessionToken } from '../../api/data/session-token.ts';
+import { clientError } from '../errors.ts';
 
 export class Session {
   token: string | null = null;

@@ -2,8 +2,8 @@
  * Limits the bytes that one client uploads at once. An application may start thousands of large writes together. Sent
  * at once, most would be uploaded only to be rejected, and their retries would look like a lasting overload to the nodes.
  */
-import { onAbort } from '../abort.js';
-import type { ClientClock, ClientTimer } from '../system-ports.js';
+import { onAbort } from '../abort.ts';
+import type { ClientClock, ClientTimer } from '../system-ports.ts';
 
 /** Enough to keep a cluster busy, also from another continent, and less than a node queues for one client. */
 const WINDOW_BYTES = 8 * 1024 * 1024;

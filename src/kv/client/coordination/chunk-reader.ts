@@ -1,7 +1,7 @@
 /** Reads the chunks of a stream, ahead of its consumer if asked to, and detects a connection that has gone silent. */
-import { Signal } from '../../api/signal.js';
-import { abortable, onAbort } from '../abort.js';
-import type { ClientClock } from '../system-ports.js';
+import { Signal } from '../../api/signal.ts';
+import { abortable, onAbort } from '../abort.ts';
+import type { ClientClock } from '../system-ports.ts';
 
 /** Approximates the memory that a buffered chunk takes besides its bytes. */
 const CHUNK_OVERHEAD_BYTES = 256;

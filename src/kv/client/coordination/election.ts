@@ -1,14 +1,14 @@
 /** Leader election: the leader is the holder of a lock. */
-import { checkedKey, checkOptions, checkType, type KeyInput, STRING } from '../arguments.js';
-import type { ClientContext } from '../context.js';
-import type { KeyClient } from '../keys/key-client.js';
-import { checkedHolder } from '../keys/lock-keys.js';
-import type { CallOptions } from '../types.js';
-import type { Lock } from './lock.js';
-import type { LockLeases } from './lock-leases.js';
-import { CAMPAIGN_OPTIONS, type LockOptions, LockRequest } from './lock-request.js';
-import { reportStale, STREAM_OPTIONS, type StreamOptions } from './staleness.js';
-import { Watch } from './watch.js';
+import { checkedKey, checkOptions, checkType, type KeyInput, STRING } from '../arguments.ts';
+import type { ClientContext } from '../context.ts';
+import type { KeyClient } from '../keys/key-client.ts';
+import { checkedHolder } from '../keys/lock-keys.ts';
+import type { CallOptions } from '../types.ts';
+import type { Lock } from './lock.ts';
+import type { LockLeases } from './lock-leases.ts';
+import { CAMPAIGN_OPTIONS, type LockOptions, LockRequest } from './lock-request.ts';
+import { reportStale, STREAM_OPTIONS, type StreamOptions } from './staleness.ts';
+import { Watch } from './watch.ts';
 
 export class Election {
   readonly #context: ClientContext;

@@ -1,15 +1,15 @@
 /** The requests on leases and locks. All are safe to repeat. */
-import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import { leaseTtlMs } from '../../api/data/leases.js';
-import type { ErrorCode } from '../../api/index.js';
-import { formatDuration } from '../../api/text/duration.js';
-import { type Call, jsonBody } from '../calls/call.js';
-import type { ClientContext } from '../context.js';
-import { hasCode, QuorateError } from '../errors.js';
-import { encodeBytes, encodeKeyPath } from '../key-path.js';
-import { notALock } from '../keys/lock-keys.js';
-import { readView } from '../responses.js';
-import type { CallOptions } from '../types.js';
+import { slotOfKey } from '../../../shardctrl/model/slots.ts';
+import { leaseTtlMs } from '../../api/data/leases.ts';
+import type { ErrorCode } from '../../api/index.ts';
+import { formatDuration } from '../../api/text/duration.ts';
+import { type Call, jsonBody } from '../calls/call.ts';
+import type { ClientContext } from '../context.ts';
+import { hasCode, QuorateError } from '../errors.ts';
+import { encodeBytes, encodeKeyPath } from '../key-path.ts';
+import { notALock } from '../keys/lock-keys.ts';
+import { readView } from '../responses.ts';
+import type { CallOptions } from '../types.ts';
 
 export interface LeaseGrant {
   readonly id: string;

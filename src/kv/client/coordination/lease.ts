@@ -1,14 +1,14 @@
 /** Renews a lease in the background, and signals when it is lost or may be. */
-import { MIN_LEASE_TTL_MS } from '../../api/limits/cluster-limits.js';
-import { ignore, onAbort, sleep } from '../abort.js';
-import { type TtlOptions, ttlMsOf } from '../arguments.js';
-import { backoffMs } from '../calls/backoff.js';
-import { MAX_TIMEOUT_MS } from '../calls/retrying-caller.js';
-import type { ClientContext } from '../context.js';
-import { clientError, hasCode, LeaseLost, QuorateError } from '../errors.js';
-import type { ClientClock, ClientTimer } from '../system-ports.js';
-import type { CallOptions } from '../types.js';
-import { LeaseCalls, type LeaseGrant } from './lease-calls.js';
+import { MIN_LEASE_TTL_MS } from '../../api/limits/cluster-limits.ts';
+import { ignore, onAbort, sleep } from '../abort.ts';
+import { type TtlOptions, ttlMsOf } from '../arguments.ts';
+import { backoffMs } from '../calls/backoff.ts';
+import { MAX_TIMEOUT_MS } from '../calls/retrying-caller.ts';
+import type { ClientContext } from '../context.ts';
+import { clientError, hasCode, LeaseLost, QuorateError } from '../errors.ts';
+import type { ClientClock, ClientTimer } from '../system-ports.ts';
+import type { CallOptions } from '../types.ts';
+import { LeaseCalls, type LeaseGrant } from './lease-calls.ts';
 
 /** The TTL is how long the lease outlives a holder that has crashed: 1 s to 24 days. Default 15 s. */
 export interface LeaseOptions extends TtlOptions, CallOptions {}

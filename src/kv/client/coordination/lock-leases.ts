@@ -2,10 +2,10 @@
  * Provides the leases of lock acquisitions. Granting and revoking one costs more than taking and releasing the lock, so
  * a client that locks often reuses them. See docs/design/leases.md.
  */
-import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import type { ClientContext } from '../context.js';
-import { KeptLease, type LossError } from './lease.js';
-import { LeaseCalls } from './lease-calls.js';
+import { slotOfKey } from '../../../shardctrl/model/slots.ts';
+import type { ClientContext } from '../context.ts';
+import { KeptLease, type LossError } from './lease.ts';
+import { LeaseCalls } from './lease-calls.ts';
 
 const MAX_IDLE = 256;
 /** Limits the reuse of a lease. Its record lists every lock it has held, which slows acquiring and revoking. */

@@ -2,7 +2,7 @@
  * Acquires one of the server's fair locks. The place in its queue belongs to a lease, not to a connection, so a waiter
  * repeats its request until that reports the lock as held.
  */
-import { childController, sleep } from '../abort.js';
+import { childController, sleep } from '../abort.ts';
 import {
   CALL_OPTIONS,
   checkedKey,
@@ -14,15 +14,15 @@ import {
   STRING,
   TTL_OPTIONS,
   type TtlOptions,
-} from '../arguments.js';
-import { backoffMs } from '../calls/backoff.js';
-import type { ClientContext } from '../context.js';
-import { hasCode, isTransient, LockTimeout, OutcomeUnknown } from '../errors.js';
-import type { KeyClient } from '../keys/key-client.js';
-import { checkedTtlMs, type KeptLease, type LossError, MAX_TIMER_MS } from './lease.js';
-import { LeaseCalls } from './lease-calls.js';
-import { HeldLock, lockLost } from './lock.js';
-import type { LockLeases } from './lock-leases.js';
+} from '../arguments.ts';
+import { backoffMs } from '../calls/backoff.ts';
+import type { ClientContext } from '../context.ts';
+import { hasCode, isTransient, LockTimeout, OutcomeUnknown } from '../errors.ts';
+import type { KeyClient } from '../keys/key-client.ts';
+import { checkedTtlMs, type KeptLease, type LossError, MAX_TIMER_MS } from './lease.ts';
+import { LeaseCalls } from './lease-calls.ts';
+import { HeldLock, lockLost } from './lock.ts';
+import type { LockLeases } from './lock-leases.ts';
 
 /** The TTL is how long the lock outlives a holder that has crashed: 1 s to 24 days. Default 15 s. */
 export interface LockOptions extends TtlOptions {

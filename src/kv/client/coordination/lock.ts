@@ -1,12 +1,12 @@
 /** Holds a lock through a lease that serves no other acquisition meanwhile. */
-import { lockValue } from '../../api/data/leases.js';
-import { ignore, onAbort, sleep } from '../abort.js';
-import type { ClientContext } from '../context.js';
-import { LockLost } from '../errors.js';
-import type { KeyClient } from '../keys/key-client.js';
-import { type KeptLease, RENEW_AFTER } from './lease.js';
-import { LeaseCalls } from './lease-calls.js';
-import type { LockLeases } from './lock-leases.js';
+import { lockValue } from '../../api/data/leases.ts';
+import { ignore, onAbort, sleep } from '../abort.ts';
+import type { ClientContext } from '../context.ts';
+import { LockLost } from '../errors.ts';
+import type { KeyClient } from '../keys/key-client.ts';
+import { type KeptLease, RENEW_AFTER } from './lease.ts';
+import { LeaseCalls } from './lease-calls.ts';
+import type { LockLeases } from './lock-leases.ts';
 
 /** A held lock. It renews itself, and keeps the process alive, until it is released or lost. */
 export interface Lock extends AsyncDisposable {

@@ -3,18 +3,18 @@
  * The lists are linearizable and run one after another, so no state is older than the previous one.
  * See docs/design/watch.md.
  */
-import { Signal } from '../../api/signal.js';
-import { abortable, childController, ignore, sleep } from '../abort.js';
-import { BYTES, type KeyInput, keyBytes, type OptionTypes } from '../arguments.js';
-import { backoffMs } from '../calls/backoff.js';
-import type { ClientContext } from '../context.js';
-import { clientError, isTransient, QuorateError } from '../errors.js';
-import type { KeyClient } from '../keys/key-client.js';
-import { MAX_PAGE_SIZE } from '../keys/ranges.js';
-import type { CallOptions, ListedKey } from '../types.js';
-import { isOverdue, reportStale, STREAM_OPTIONS, type StreamOptions } from './staleness.js';
-import { Watch } from './watch.js';
-import type { WatchEvent } from './watch-events.js';
+import { Signal } from '../../api/signal.ts';
+import { abortable, childController, ignore, sleep } from '../abort.ts';
+import { BYTES, type KeyInput, keyBytes, type OptionTypes } from '../arguments.ts';
+import { backoffMs } from '../calls/backoff.ts';
+import type { ClientContext } from '../context.ts';
+import { clientError, isTransient, QuorateError } from '../errors.ts';
+import type { KeyClient } from '../keys/key-client.ts';
+import { MAX_PAGE_SIZE } from '../keys/ranges.ts';
+import type { CallOptions, ListedKey } from '../types.ts';
+import { isOverdue, reportStale, STREAM_OPTIONS, type StreamOptions } from './staleness.ts';
+import { Watch } from './watch.ts';
+import type { WatchEvent } from './watch-events.ts';
 
 export interface SnapshotsOptions extends StreamOptions {
   /** Its keys must fit one list page: at most 1,000 keys and 4 MiB. */

@@ -1,7 +1,7 @@
 /** Decides when a stream must tell its consumer that it is no longer current, and how. */
-import { CALL_OPTIONS, FUNCTION, type OptionTypes } from '../arguments.js';
-import { outlastsTimeout, type QuorateError } from '../errors.js';
-import type { CallOptions } from '../types.js';
+import { CALL_OPTIONS, FUNCTION, type OptionTypes } from '../arguments.ts';
+import { outlastsTimeout, type QuorateError } from '../errors.ts';
+import type { CallOptions } from '../types.ts';
 
 /** The options of a stream that yields plain values, which cannot carry an error. */
 export interface StreamOptions extends CallOptions {

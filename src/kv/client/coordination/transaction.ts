@@ -1,6 +1,6 @@
 /** Builds and commits transactions. */
-import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import type { Op, OpName, OpResult } from '../../api/index.js';
+import { slotOfKey } from '../../../shardctrl/model/slots.ts';
+import type { Op, OpName, OpResult } from '../../api/index.ts';
 import {
   checkedKey,
   checkNoOptions,
@@ -11,12 +11,12 @@ import {
   keyBytes,
   type ValueInput,
   valueBytes,
-} from '../arguments.js';
-import { type Call, jsonBody } from '../calls/call.js';
-import type { ClientContext } from '../context.js';
-import { asJson, encodeJson } from '../keys/json.js';
-import { ENTRY_OPTIONS, IDEMPOTENT_OPTIONS, VALUE_OPTIONS } from '../keys/key-calls.js';
-import { checkNotLock } from '../keys/lock-keys.js';
+} from '../arguments.ts';
+import { type Call, jsonBody } from '../calls/call.ts';
+import type { ClientContext } from '../context.ts';
+import { asJson, encodeJson } from '../keys/json.ts';
+import { ENTRY_OPTIONS, IDEMPOTENT_OPTIONS, VALUE_OPTIONS } from '../keys/key-calls.ts';
+import { checkNotLock } from '../keys/lock-keys.ts';
 import {
   COUNTER_OPTIONS,
   idempotencyKeyOf,
@@ -24,9 +24,9 @@ import {
   type Operation,
   operationJson,
   operations,
-} from '../keys/operations.js';
-import { BOUNDS, type KeyBounds } from '../keys/ranges.js';
-import { readResult, readView } from '../responses.js';
+} from '../keys/operations.ts';
+import { BOUNDS, type KeyBounds } from '../keys/ranges.ts';
+import { readResult, readView } from '../responses.ts';
 import type {
   CounterOptions,
   EntryOptions,
@@ -34,7 +34,7 @@ import type {
   NewExpiry,
   OperationResults,
   ValueOptions,
-} from '../types.js';
+} from '../types.ts';
 
 type Test = { revision: string } | { exists: boolean } | { value: string; encoding?: Op['key_encoding'] };
 

@@ -1,9 +1,9 @@
 /** Decodes the server-sent events of a watch. */
 import { createParser, type EventSourceMessage } from 'eventsource-parser';
-import { QuorateError, readProblem, withOrigin } from '../errors.js';
-import { malformed, parseFields, readItem, readRemoval } from '../responses.js';
-import { MAX_RESPONSE_BYTES } from '../transport/http-send.js';
-import type { ListedKey } from '../types.js';
+import { QuorateError, readProblem, withOrigin } from '../errors.ts';
+import { malformed, parseFields, readItem, readRemoval } from '../responses.ts';
+import { MAX_RESPONSE_BYTES } from '../transport/http-send.ts';
+import type { ListedKey } from '../types.ts';
 
 /** `cursor` resumes the watch after this event. */
 export type WatchEvent<T = Buffer | null> = {

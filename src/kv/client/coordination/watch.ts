@@ -1,6 +1,6 @@
 /** Follows a watch across connections, resuming each time after the last event that the consumer received. */
-import { isFromOtherCluster } from '../../api/watch/cursor-cluster.js';
-import { childController, endingWith, onAbort, sleep } from '../abort.js';
+import { isFromOtherCluster } from '../../api/watch/cursor-cluster.ts';
+import { childController, endingWith, onAbort, sleep } from '../abort.ts';
 import {
   BOOLEAN,
   BYTES,
@@ -10,18 +10,18 @@ import {
   type KeyInput,
   keyBytes,
   type OptionTypes,
-} from '../arguments.js';
-import { backoffMs } from '../calls/backoff.js';
-import type { ClientContext } from '../context.js';
-import { hasCode, isTransient, QuorateError } from '../errors.js';
-import { encodeBytes } from '../key-path.js';
-import { decodeItem } from '../keys/json.js';
-import type { KeyClient } from '../keys/key-client.js';
-import { malformed } from '../responses.js';
-import type { CallOptions, ParseOptions } from '../types.js';
-import { ChunkReader } from './chunk-reader.js';
-import { isOverdue } from './staleness.js';
-import { createEventDecoder, type WatchEvent } from './watch-events.js';
+} from '../arguments.ts';
+import { backoffMs } from '../calls/backoff.ts';
+import type { ClientContext } from '../context.ts';
+import { hasCode, isTransient, QuorateError } from '../errors.ts';
+import { encodeBytes } from '../key-path.ts';
+import { decodeItem } from '../keys/json.ts';
+import type { KeyClient } from '../keys/key-client.ts';
+import { malformed } from '../responses.ts';
+import type { CallOptions, ParseOptions } from '../types.ts';
+import { ChunkReader } from './chunk-reader.ts';
+import { isOverdue } from './staleness.ts';
+import { createEventDecoder, type WatchEvent } from './watch-events.ts';
 
 export interface WatchOptions extends CallOptions {
   /** Watch this key. Give either `key` or `prefix`. */

@@ -1,7 +1,7 @@
 /** Runs independent operations as concurrent calls, which the coalescer joins into requests. */
 
-import { OP_NAMES } from '../../api/data/op-traits.js';
-import type { OpName } from '../../api/index.js';
+import { OP_NAMES } from '../../api/data/op-traits.ts';
+import type { OpName } from '../../api/index.ts';
 import {
   CALL_OPTIONS,
   checkOptions,
@@ -10,8 +10,8 @@ import {
   type KeyInput,
   keyBytes,
   type ValueInput,
-} from '../arguments.js';
-import { OutcomeUnknown, QuorateError } from '../errors.js';
+} from '../arguments.ts';
+import { OutcomeUnknown, QuorateError } from '../errors.ts';
 import type {
   AppendOptions,
   CallOptions,
@@ -23,8 +23,8 @@ import type {
   ReadOptions,
   TouchOptions,
   WriteOptions,
-} from '../types.js';
-import type { KeyCalls } from './key-calls.js';
+} from '../types.ts';
+import type { KeyCalls } from './key-calls.ts';
 
 interface BatchArguments {
   get: ReadOptions;

@@ -1,6 +1,6 @@
 /** Stores values as JSON. */
-import { type KeyInput, keyBytes } from '../arguments.js';
-import type { ListedKey, ParseOptions, ValueOptions } from '../types.js';
+import { type KeyInput, keyBytes } from '../arguments.ts';
+import type { ListedKey, ParseOptions, ValueOptions } from '../types.ts';
 
 /** Makes JSON the default content type. */
 export const asJson = <O extends ValueOptions>(options: O): O => ({

@@ -1,6 +1,6 @@
 /** Prepares calls on one key. Checking is separate from sending, so that an invalid batch sends nothing. */
 
-import type { OpName } from '../../api/index.js';
+import type { OpName } from '../../api/index.ts';
 import {
   CALL_OPTIONS,
   checkOptions,
@@ -10,12 +10,12 @@ import {
   type OptionTypes,
   STRING,
   type ValueInput,
-} from '../arguments.js';
-import type { Call } from '../calls/call.js';
-import { MIN_TIMEOUT_MS } from '../calls/coalescer.js';
-import type { ClientContext } from '../context.js';
-import { hasCode } from '../errors.js';
-import { readOperation } from '../responses.js';
+} from '../arguments.ts';
+import type { Call } from '../calls/call.ts';
+import { MIN_TIMEOUT_MS } from '../calls/coalescer.ts';
+import type { ClientContext } from '../context.ts';
+import { hasCode } from '../errors.ts';
+import { readOperation } from '../responses.ts';
 import type {
   AppendOptions,
   CallOptions,
@@ -29,9 +29,9 @@ import type {
   TouchOptions,
   ValueOptions,
   WriteOptions,
-} from '../types.js';
-import { LeasedPuts } from './leased-puts.js';
-import { COUNTER_OPTIONS, EXPIRY_OPTIONS, operations, readCall, writeCall } from './operations.js';
+} from '../types.ts';
+import { LeasedPuts } from './leased-puts.ts';
+import { COUNTER_OPTIONS, EXPIRY_OPTIONS, operations, readCall, writeCall } from './operations.ts';
 
 export const READ_OPTIONS: OptionTypes<ReadOptions> = { consistency: STRING, maxStalenessMs: NUMBER, ...CALL_OPTIONS };
 export const VALUE_OPTIONS: OptionTypes<ValueOptions> = { ...EXPIRY_OPTIONS, lease: LEASE, contentType: STRING };

@@ -1,9 +1,9 @@
 /** The client's methods for reading, writing and listing keys. */
 
-import type { OpName } from '../../api/index.js';
-import { AdminClient } from '../admin/admin-client.js';
-import { BOOLEAN, checkedKey, checkOptions, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
-import type { ClientContext } from '../context.js';
+import type { OpName } from '../../api/index.ts';
+import { AdminClient } from '../admin/admin-client.ts';
+import { BOOLEAN, checkedKey, checkOptions, FUNCTION, type KeyInput, type ValueInput } from '../arguments.ts';
+import type { ClientContext } from '../context.ts';
 import type {
   CallOptions,
   CountOptions,
@@ -25,11 +25,11 @@ import type {
   TouchOptions,
   WriteOptions,
   WriteResult,
-} from '../types.js';
-import { type BatchOperation, type BatchResults, runBatch } from './batch.js';
-import { asJson, decodeItem, decodeJson, decodePages, encodeJson } from './json.js';
-import { KeyCalls, PUT_OPTIONS, READ_OPTIONS } from './key-calls.js';
-import { checkJsonRead } from './lock-keys.js';
+} from '../types.ts';
+import { type BatchOperation, type BatchResults, runBatch } from './batch.ts';
+import { asJson, decodeItem, decodeJson, decodePages, encodeJson } from './json.ts';
+import { KeyCalls, PUT_OPTIONS, READ_OPTIONS } from './key-calls.ts';
+import { checkJsonRead } from './lock-keys.ts';
 import {
   checkListOptions,
   count,
@@ -40,7 +40,7 @@ import {
   type KeyBounds,
   LIST_JSON_OPTIONS,
   LIST_OPTIONS,
-} from './ranges.js';
+} from './ranges.ts';
 
 /** The basic data methods of `QuorateClient`, on which updates, watches and locks are built. */
 export class KeyClient implements Record<Exclude<OpName, 'append'>, unknown> {

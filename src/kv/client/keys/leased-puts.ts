@@ -4,17 +4,17 @@
  *
  * Unlike the `Coalescer`, this sits above the retry loop: a transaction has one idempotency key, and is retried as a whole.
  */
-import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
-import { abortable } from '../abort.js';
-import { activeTrace } from '../calls/active-trace.js';
-import { type Call, jsonBody } from '../calls/call.js';
-import { checkTimeout } from '../calls/retrying-caller.js';
-import type { ClientContext } from '../context.js';
-import { clientError, hasCode, isTransient, OutcomeUnknown, QuorateError } from '../errors.js';
-import { readResult, readResults } from '../responses.js';
-import type { CallOptions, PutResult } from '../types.js';
-import { type Operation, operationJson } from './operations.js';
+import { slotOfKey } from '../../../shardctrl/model/slots.ts';
+import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.ts';
+import { abortable } from '../abort.ts';
+import { activeTrace } from '../calls/active-trace.ts';
+import { type Call, jsonBody } from '../calls/call.ts';
+import { checkTimeout } from '../calls/retrying-caller.ts';
+import type { ClientContext } from '../context.ts';
+import { clientError, hasCode, isTransient, OutcomeUnknown, QuorateError } from '../errors.ts';
+import { readResult, readResults } from '../responses.ts';
+import type { CallOptions, PutResult } from '../types.ts';
+import { type Operation, operationJson } from './operations.ts';
 
 const GROUP_BYTES = 512 * 1024;
 /** Joined puts share their earliest deadline. A put joins only if it loses at most this share of its time. */

@@ -3,10 +3,10 @@
  * a held lock. A waiter would therefore wait for a record forever. The server rejects writes to a held lock, but only
  * after the function of an `update` has taken the lock's value for a record.
  */
-import { lockHolderOf, writeToHeldLock } from '../../api/data/leases.js';
-import type { OpName } from '../../api/index.js';
-import type { ClientContext } from '../context.js';
-import { clientError } from '../errors.js';
+import { lockHolderOf, writeToHeldLock } from '../../api/data/leases.ts';
+import type { OpName } from '../../api/index.ts';
+import type { ClientContext } from '../context.ts';
+import { clientError } from '../errors.ts';
 
 interface Stored {
   readonly value: Buffer | null;

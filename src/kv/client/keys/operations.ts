@@ -1,12 +1,12 @@
 /** Validates operations on one key, and encodes them as single requests or as JSON for batches and transactions. */
-import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import { boundsFault, type CounterBounds, isBounded, isInt64 } from '../../api/data/counter.js';
-import { expiryTimeFault } from '../../api/data/expiry-time.js';
-import { logNameFault } from '../../api/data/log-keys.js';
-import { OP_METHODS } from '../../api/data/op-traits.js';
-import type { Op, OpName } from '../../api/index.js';
-import { IDEMPOTENCY_KEY } from '../../api/limits/cluster-limits.js';
-import { formatDuration } from '../../api/text/duration.js';
+import { slotOfKey } from '../../../shardctrl/model/slots.ts';
+import { boundsFault, type CounterBounds, isBounded, isInt64 } from '../../api/data/counter.ts';
+import { expiryTimeFault } from '../../api/data/expiry-time.ts';
+import { logNameFault } from '../../api/data/log-keys.ts';
+import { OP_METHODS } from '../../api/data/op-traits.ts';
+import type { Op, OpName } from '../../api/index.ts';
+import { IDEMPOTENCY_KEY } from '../../api/limits/cluster-limits.ts';
+import { formatDuration } from '../../api/text/duration.ts';
 import {
   checkedKey,
   checkedLeaseId,
@@ -20,11 +20,11 @@ import {
   ttlMsOf,
   type ValueInput,
   valueBytes,
-} from '../arguments.js';
-import type { Call } from '../calls/call.js';
-import type { ClientContext } from '../context.js';
-import { clientError } from '../errors.js';
-import { encodeKeyPath } from '../key-path.js';
+} from '../arguments.ts';
+import type { Call } from '../calls/call.ts';
+import type { ClientContext } from '../context.ts';
+import { clientError } from '../errors.ts';
+import { encodeKeyPath } from '../key-path.ts';
 import type {
   CounterOptions,
   EntryOptions,
@@ -34,8 +34,8 @@ import type {
   ReadOptions,
   ValueOptions,
   WriteOptions,
-} from '../types.js';
-import { checkNotLock } from './lock-keys.js';
+} from '../types.ts';
+import { checkNotLock } from './lock-keys.ts';
 
 export interface Operation extends CounterBounds {
   readonly op: OpName;

@@ -10,11 +10,11 @@ import {
   keyBytes,
   NUMBER,
   type OptionTypes,
-} from '../arguments.js';
-import type { ClientContext } from '../context.js';
-import { clientError, clusterReplaced } from '../errors.js';
-import { encodeBytes } from '../key-path.js';
-import { readPage, readView } from '../responses.js';
+} from '../arguments.ts';
+import type { ClientContext } from '../context.ts';
+import { clientError, clusterReplaced } from '../errors.ts';
+import { encodeBytes } from '../key-path.ts';
+import { readPage, readView } from '../responses.ts';
 import type {
   CallOptions,
   CountOptions,
@@ -23,9 +23,9 @@ import type {
   ListOptions,
   PageOptions,
   ProgressOptions,
-} from '../types.js';
-import { READ_OPTIONS } from './key-calls.js';
-import { readMode } from './operations.js';
+} from '../types.ts';
+import { READ_OPTIONS } from './key-calls.ts';
+import { readMode } from './operations.ts';
 
 /** The keys that have the prefix and lie between the bounds. */
 export type KeyBounds = Pick<CountOptions, 'prefix' | 'start' | 'end'>;

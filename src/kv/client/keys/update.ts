@@ -1,14 +1,14 @@
 /** Read-modify-write with optimistic concurrency. */
-import { abortable } from '../abort.js';
-import { CALL_OPTIONS, type KeyInput, type OptionTypes, toBuffer, type ValueInput } from '../arguments.js';
-import { OptimisticCall, resolverOf } from '../calls/optimistic-call.js';
-import type { ClientContext } from '../context.js';
-import { clusterReplaced, hasCode, OutcomeUnknown } from '../errors.js';
-import type { GetResult, PutOptions, UpdateOptions, UpdateResult } from '../types.js';
-import { VALUE_OPTIONS } from './key-calls.js';
-import type { KeyClient } from './key-client.js';
-import { checkNotLock } from './lock-keys.js';
-import { operations, setsExpiry } from './operations.js';
+import { abortable } from '../abort.ts';
+import { CALL_OPTIONS, type KeyInput, type OptionTypes, toBuffer, type ValueInput } from '../arguments.ts';
+import { OptimisticCall, resolverOf } from '../calls/optimistic-call.ts';
+import type { ClientContext } from '../context.ts';
+import { clusterReplaced, hasCode, OutcomeUnknown } from '../errors.ts';
+import type { GetResult, PutOptions, UpdateOptions, UpdateResult } from '../types.ts';
+import { VALUE_OPTIONS } from './key-calls.ts';
+import type { KeyClient } from './key-client.ts';
+import { checkNotLock } from './lock-keys.ts';
+import { operations, setsExpiry } from './operations.ts';
 
 /** Computes a new value from the current one, which is undefined if the key does not exist. */
 export type Updater<From, To = From> = (current: From | undefined) => To | Promise<To>;

@@ -2,13 +2,13 @@
  * Tells the follower of a log when to read again. A quiet log is watched. A busy log is polled instead, because its
  * watch would send an event for every entry that the follower lists anyway.
  */
-import { Signal } from '../../api/signal.js';
-import { abortable, sleep } from '../abort.js';
-import type { ClientContext } from '../context.js';
-import { Watch } from '../coordination/watch.js';
-import { isTransient } from '../errors.js';
-import type { KeyClient } from '../keys/key-client.js';
-import type { CallOptions } from '../types.js';
+import { Signal } from '../../api/signal.ts';
+import { abortable, sleep } from '../abort.ts';
+import type { ClientContext } from '../context.ts';
+import { Watch } from '../coordination/watch.ts';
+import { isTransient } from '../errors.ts';
+import type { KeyClient } from '../keys/key-client.ts';
+import type { CallOptions } from '../types.ts';
 
 /** Rounds begin at least this far apart, so that the entries of a busy log share pages. */
 const ROUND_MS = { quiet: 10, busy: 30 } as const;

@@ -3,16 +3,16 @@
  * the counter, so any of those entries that the list lacks has been removed, however many appends run meanwhile.
  * The reader keeps only its position, and so needs no watch history.
  */
-import { parseInt64 } from '../../api/data/counter.js';
-import { entryKey, positionOf } from '../../api/data/log-keys.js';
-import { childController, endingWith, sleep } from '../abort.js';
-import { backoffMs } from '../calls/backoff.js';
-import type { ClientContext } from '../context.js';
-import { clientError, clusterReplaced, isTransient, LogTruncated, type QuorateError } from '../errors.js';
-import type { KeyClient } from '../keys/key-client.js';
-import { MAX_PAGE_SIZE } from '../keys/ranges.js';
-import type { CallOptions, ListedKey, ListedPage } from '../types.js';
-import { AppendTrigger } from './append-trigger.js';
+import { parseInt64 } from '../../api/data/counter.ts';
+import { entryKey, positionOf } from '../../api/data/log-keys.ts';
+import { childController, endingWith, sleep } from '../abort.ts';
+import { backoffMs } from '../calls/backoff.ts';
+import type { ClientContext } from '../context.ts';
+import { clientError, clusterReplaced, isTransient, LogTruncated, type QuorateError } from '../errors.ts';
+import type { KeyClient } from '../keys/key-client.ts';
+import { MAX_PAGE_SIZE } from '../keys/ranges.ts';
+import type { CallOptions, ListedKey, ListedPage } from '../types.ts';
+import { AppendTrigger } from './append-trigger.ts';
 
 /** A position, as an integer or a decimal string. */
 export type PositionInput = string | number | bigint;

@@ -1,6 +1,6 @@
 /** Appends to, reads and trims a log. See `api/data/log-keys.ts` for its keys. */
-import { parseInt64 } from '../../api/data/counter.js';
-import { entryKey, logNameFault, positionOf } from '../../api/data/log-keys.js';
+import { parseInt64 } from '../../api/data/counter.ts';
+import { entryKey, logNameFault, positionOf } from '../../api/data/log-keys.ts';
 import {
   BOOLEAN,
   CALL_OPTIONS,
@@ -11,16 +11,16 @@ import {
   type KeyInput,
   type OptionTypes,
   type ValueInput,
-} from '../arguments.js';
-import type { ClientContext } from '../context.js';
-import { Transaction } from '../coordination/transaction.js';
-import { clientError } from '../errors.js';
-import { asJson, decodeItem, encodeJson } from '../keys/json.js';
-import { APPEND_OPTIONS, KeyCalls } from '../keys/key-calls.js';
-import type { KeyClient } from '../keys/key-client.js';
-import { MAX_PAGE_SIZE } from '../keys/ranges.js';
-import type { AppendOptions, AppendResult, CallOptions, ParseOptions, ProgressOptions } from '../types.js';
-import { type LogEntry, LogReader, type LogReadOptions, type PositionInput, readHead } from './log-reader.js';
+} from '../arguments.ts';
+import type { ClientContext } from '../context.ts';
+import { Transaction } from '../coordination/transaction.ts';
+import { clientError } from '../errors.ts';
+import { asJson, decodeItem, encodeJson } from '../keys/json.ts';
+import { APPEND_OPTIONS, KeyCalls } from '../keys/key-calls.ts';
+import type { KeyClient } from '../keys/key-client.ts';
+import { MAX_PAGE_SIZE } from '../keys/ranges.ts';
+import type { AppendOptions, AppendResult, CallOptions, ParseOptions, ProgressOptions } from '../types.ts';
+import { type LogEntry, LogReader, type LogReadOptions, type PositionInput, readHead } from './log-reader.ts';
 
 const POSITION = ['string', 'number', 'bigint'];
 const READ_OPTIONS: OptionTypes<LogReadOptions> = {

@@ -1,14 +1,14 @@
 /** The keys that one run of a `transact` function has read, and the writes that it has buffered. */
-import { isBounded, isInt64, outOfRange, parseInt64 } from '../../api/data/counter.js';
-import { entryKey, positionOf } from '../../api/data/log-keys.js';
-import { MAX_TXN_KEYS } from '../../api/limits/cluster-limits.js';
-import type { KeyModes } from '../calls/key-turns.js';
-import type { ClientContext } from '../context.js';
-import { clientError } from '../errors.js';
-import type { KeyClient } from '../keys/key-client.js';
-import { checkNotLock } from '../keys/lock-keys.js';
-import { type Operation, operations } from '../keys/operations.js';
-import type { CallOptions, GetResult } from '../types.js';
+import { isBounded, isInt64, outOfRange, parseInt64 } from '../../api/data/counter.ts';
+import { entryKey, positionOf } from '../../api/data/log-keys.ts';
+import { MAX_TXN_KEYS } from '../../api/limits/cluster-limits.ts';
+import type { KeyModes } from '../calls/key-turns.ts';
+import type { ClientContext } from '../context.ts';
+import { clientError } from '../errors.ts';
+import type { KeyClient } from '../keys/key-client.ts';
+import { checkNotLock } from '../keys/lock-keys.ts';
+import { type Operation, operations } from '../keys/operations.ts';
+import type { CallOptions, GetResult } from '../types.ts';
 
 export interface PendingWrites {
   readonly key: Buffer;

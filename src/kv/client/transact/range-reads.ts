@@ -2,21 +2,21 @@
  * The ranges that one run of a `transact` function has read. Each page comes with a fingerprint, which the commit
  * compares. The function's own writes are merged into the stored keys.
  */
-import { boundedRange } from '../../api/data/key-range.js';
-import { entryRange, positionOf } from '../../api/data/log-keys.js';
-import type { KeyRange } from '../../api/index.js';
-import { MAX_TXN_RANGE_KEYS, MAX_TXN_RANGES } from '../../api/limits/cluster-limits.js';
-import { parseDuration } from '../../api/text/duration.js';
-import { type KeyInput, keyBytes } from '../arguments.js';
-import type { KeyModes } from '../calls/key-turns.js';
-import type { ClientContext } from '../context.js';
-import { clientError } from '../errors.js';
-import type { Operation } from '../keys/operations.js';
-import { fetchCount, fetchPage, MAX_PAGE_SIZE } from '../keys/ranges.js';
-import { malformed } from '../responses.js';
-import type { CallOptions, ListedKey, ListedPage } from '../types.js';
-import { applied, type KeyUses, nameOf, type PendingWrites, stateOfStored } from './key-uses.js';
-import type { TransactItem, TransactListOptions } from './scope.js';
+import { boundedRange } from '../../api/data/key-range.ts';
+import { entryRange, positionOf } from '../../api/data/log-keys.ts';
+import type { KeyRange } from '../../api/index.ts';
+import { MAX_TXN_RANGE_KEYS, MAX_TXN_RANGES } from '../../api/limits/cluster-limits.ts';
+import { parseDuration } from '../../api/text/duration.ts';
+import { type KeyInput, keyBytes } from '../arguments.ts';
+import type { KeyModes } from '../calls/key-turns.ts';
+import type { ClientContext } from '../context.ts';
+import { clientError } from '../errors.ts';
+import type { Operation } from '../keys/operations.ts';
+import { fetchCount, fetchPage, MAX_PAGE_SIZE } from '../keys/ranges.ts';
+import { malformed } from '../responses.ts';
+import type { CallOptions, ListedKey, ListedPage } from '../types.ts';
+import { applied, type KeyUses, nameOf, type PendingWrites, stateOfStored } from './key-uses.ts';
+import type { TransactItem, TransactListOptions } from './scope.ts';
 
 interface RangeUse {
   /** The part of the range on which the result depends. A `limit` can make it smaller than the range. */

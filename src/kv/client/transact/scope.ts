@@ -1,6 +1,6 @@
 /** The interface that the function of `transact()` uses. */
-import type { KeyInput, ValueInput } from '../arguments.js';
-import type { KeyBounds } from '../keys/ranges.js';
+import type { KeyInput, ValueInput } from '../arguments.ts';
+import type { KeyBounds } from '../keys/ranges.ts';
 import type {
   CounterOptions,
   EntryOptions,
@@ -9,7 +9,7 @@ import type {
   NewExpiry,
   ParseOptions,
   ValueOptions,
-} from '../types.js';
+} from '../types.ts';
 
 /** A key as the function sees it, including its own writes. */
 export interface TransactValue<T = Buffer> {

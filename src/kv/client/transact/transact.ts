@@ -6,23 +6,23 @@
  * has seen exactly the state of that instant, and so could have run then. A key that was created and deleted in between
  * does not matter: the function saw only that it is missing, which is true again. The same holds for a range.
  */
-import type { OpName } from '../../api/index.js';
-import { abortable } from '../abort.js';
-import { BOOLEAN, checkedKey, checkNoOptions, checkOptions, FUNCTION, NUMBER } from '../arguments.js';
-import { OptimisticCall, type Run, resolverOf } from '../calls/optimistic-call.js';
-import type { ClientContext } from '../context.js';
-import { anchorSlot, sendTxn, type TxnResultJson } from '../coordination/transaction.js';
-import { hasCode, OutcomeUnknown } from '../errors.js';
-import { asJson, decodeJson, encodeJson } from '../keys/json.js';
-import { ENTRY_OPTIONS, VALUE_OPTIONS } from '../keys/key-calls.js';
-import type { KeyClient } from '../keys/key-client.js';
-import { checkJsonRead } from '../keys/lock-keys.js';
-import { COUNTER_OPTIONS, keyJson, type Operation, operationJson, operations, setsExpiry } from '../keys/operations.js';
-import { BOUNDS, checkListOptions } from '../keys/ranges.js';
-import type { CallOptions } from '../types.js';
-import { KeyUses, nameOf } from './key-uses.js';
-import { RangeReads } from './range-reads.js';
-import type { TransactScope } from './scope.js';
+import type { OpName } from '../../api/index.ts';
+import { abortable } from '../abort.ts';
+import { BOOLEAN, checkedKey, checkNoOptions, checkOptions, FUNCTION, NUMBER } from '../arguments.ts';
+import { OptimisticCall, type Run, resolverOf } from '../calls/optimistic-call.ts';
+import type { ClientContext } from '../context.ts';
+import { anchorSlot, sendTxn, type TxnResultJson } from '../coordination/transaction.ts';
+import { hasCode, OutcomeUnknown } from '../errors.ts';
+import { asJson, decodeJson, encodeJson } from '../keys/json.ts';
+import { ENTRY_OPTIONS, VALUE_OPTIONS } from '../keys/key-calls.ts';
+import type { KeyClient } from '../keys/key-client.ts';
+import { checkJsonRead } from '../keys/lock-keys.ts';
+import { COUNTER_OPTIONS, keyJson, type Operation, operationJson, operations, setsExpiry } from '../keys/operations.ts';
+import { BOUNDS, checkListOptions } from '../keys/ranges.ts';
+import type { CallOptions } from '../types.ts';
+import { KeyUses, nameOf } from './key-uses.ts';
+import { RangeReads } from './range-reads.ts';
+import type { TransactScope } from './scope.ts';
 
 const RANGE_OPTIONS = { ...BOUNDS, limit: NUMBER, reverse: BOOLEAN };
 const LIST_OPTIONS = { ...RANGE_OPTIONS, keysOnly: BOOLEAN };

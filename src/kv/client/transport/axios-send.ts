@@ -1,11 +1,11 @@
 /** Implements `HttpSend` with axios. */
 
 import axios, { type AxiosResponse } from 'axios';
-import { onAbort } from '../abort.js';
-import { toBuffer } from '../arguments.js';
-import type { QuorateClientOptions } from '../types.js';
-import { type HttpResponse, type HttpSend, MAX_RESPONSE_BYTES, NotSent, TlsFailure } from './http-send.js';
-import { createPlatform } from './node.js';
+import { onAbort } from '../abort.ts';
+import { toBuffer } from '../arguments.ts';
+import type { QuorateClientOptions } from '../types.ts';
+import { type HttpResponse, type HttpSend, MAX_RESPONSE_BYTES, NotSent, TlsFailure } from './http-send.ts';
+import { createPlatform } from './node.ts';
 
 export interface AxiosSend {
   readonly send: HttpSend;

@@ -1,6 +1,6 @@
 /** Configures axios for browsers and other runtimes with `fetch`. Replaces node.ts in the browser build. */
-import type { QuorateClientOptions } from '../types.js';
-import type { Platform } from './platform.js';
+import type { QuorateClientOptions } from '../types.ts';
+import type { Platform } from './platform.ts';
 
 export function createPlatform(ca: QuorateClientOptions['ca']): Platform {
   if (ca !== undefined) throw new TypeError("ca: not supported here; add the CA to the browser's trust store");

@@ -10,10 +10,10 @@ import {
 import { Agent as HttpsAgent, request as requestHttps } from 'node:https';
 import type { Socket } from 'node:net';
 import { type SecureContext, TLSSocket } from 'node:tls';
-import type { QuorateClientOptions } from '../types.js';
-import { IdleConnections } from './idle-connections.js';
-import type { Platform } from './platform.js';
-import { followTrust } from './trust.js';
+import type { QuorateClientOptions } from '../types.ts';
+import { IdleConnections } from './idle-connections.ts';
+import type { Platform } from './platform.ts';
+import { followTrust } from './trust.ts';
 
 /**
  * Reports when a request has a connection. An error code cannot tell whether it had one: Linux also reports

@@ -1,6 +1,6 @@
 /** The part of the axios transport that differs between Node.js and browsers. */
 import type { AxiosError, AxiosRequestConfig, CreateAxiosDefaults } from 'axios';
-import type { HttpRequest } from './http-send.js';
+import type { HttpRequest } from './http-send.ts';
 
 export interface Platform {
   readonly defaults: CreateAxiosDefaults;

@@ -1,7 +1,7 @@
 /** Provides the CAs that a Node.js client trusts, and follows their replacement. */
 import { createSecureContext, type SecureContext } from 'node:tls';
-import { toBuffer } from '../arguments.js';
-import type { QuorateClientOptions } from '../types.js';
+import { toBuffer } from '../arguments.ts';
+import type { QuorateClientOptions } from '../types.ts';
 
 /** False for a file that is empty, or is being written. */
 const isWholePem = (pem: string): boolean => pem.lastIndexOf('-----END') > pem.lastIndexOf('-----BEGIN');

@@ -3,8 +3,8 @@
  * leader and so cannot serve reads either; the reserve keeps elections, deletes, migration and membership changes
  * working. A disk that fills faster than heartbeats report it can still run out.
  */
-import type { Clock, EventSink, GroupId, NodeId } from '../../../raft/index.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
+import type { Clock, EventSink, GroupId, NodeId } from '../../../raft/index.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
 
 export interface DiskSpaceGuardOptions {
   readonly self: NodeId;

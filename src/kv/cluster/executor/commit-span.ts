@@ -1,8 +1,8 @@
 /** Traces a proposal from the leader's log, through replication and fsync, to its result. */
-import type { ProposalWaiter, Replica } from '../../../raft/index.js';
-import { shardName } from '../../../shardctrl/index.js';
-import type { Span } from '../../api/telemetry/tracing.js';
-import type { KvResult } from '../../storage/store/index.js';
+import type { ProposalWaiter, Replica } from '../../../raft/index.ts';
+import { shardName } from '../../../shardctrl/index.ts';
+import type { Span } from '../../api/telemetry/tracing.ts';
+import type { KvResult } from '../../storage/store/index.ts';
 
 /** Starts the span. Returns a waiter that ends it and then completes `waiter`. */
 export function withCommitSpan(parent: Span, { group, term }: Replica, waiter: ProposalWaiter): ProposalWaiter {

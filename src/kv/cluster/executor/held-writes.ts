@@ -10,11 +10,11 @@
  *
  * Writes then wait for locks in lock-queue.ts, which orders them by age instead of by arrival.
  */
-import type { Clock, GroupId, Timer } from '../../../raft/index.js';
-import { containsSlot, type MoveId, type SlotRanges } from '../../../shardctrl/index.js';
-import { isReserved } from '../../api/data/reserved-keys.js';
-import type { LockKey } from '../../storage/store/index.js';
-import { trackAge } from '../rpc/deadline.js';
+import type { Clock, GroupId, Timer } from '../../../raft/index.ts';
+import { containsSlot, type MoveId, type SlotRanges } from '../../../shardctrl/index.ts';
+import { isReserved } from '../../api/data/reserved-keys.ts';
+import type { LockKey } from '../../storage/store/index.ts';
+import { trackAge } from '../rpc/deadline.ts';
 
 /** Further barriers and reservations are ignored, because every write is compared with all holds. */
 const MAX_HOLDS = 512;

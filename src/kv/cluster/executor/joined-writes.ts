@@ -4,10 +4,10 @@
  * A small request can name a thousand of the largest values, which take seconds to read and rewrite. Such a batch is
  * proposed in steps, each after the last has been applied, so that other requests wait for one step at most.
  */
-import type { Clock, ProposalRejection, ProposalWaiter, Replica } from '../../../raft/index.js';
-import { MAX_BATCH_OPS } from '../../api/limits/cluster-limits.js';
-import { joinWrites, type KvResult, MAX_BATCH_STORED_BYTES } from '../../storage/store/index.js';
-import { trackAge } from '../rpc/deadline.js';
+import type { Clock, ProposalRejection, ProposalWaiter, Replica } from '../../../raft/index.ts';
+import { MAX_BATCH_OPS } from '../../api/limits/cluster-limits.ts';
+import { joinWrites, type KvResult, MAX_BATCH_STORED_BYTES } from '../../storage/store/index.ts';
+import { trackAge } from '../rpc/deadline.ts';
 
 export type WriteRejection = ProposalRejection | 'clock_unsynced' | 'late';
 

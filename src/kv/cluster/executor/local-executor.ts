@@ -4,8 +4,8 @@
  * to Raft unwrapped, which saves an allocation per request; the waiter calls back `recordWrite` or `lookup`.
  */
 
-import type { ReadWaiter, Replica } from '../../../raft/index.js';
-import type { WriteCommand } from '../../api/index.js';
+import type { ReadWaiter, Replica } from '../../../raft/index.ts';
+import type { WriteCommand } from '../../api/index.ts';
 import {
   awaitedKeysOf,
   decodeCommand,
@@ -19,16 +19,16 @@ import {
   lockKey,
   logTailsOf,
   type TxnPart,
-} from '../../storage/store/index.js';
-import type { DiskSpaceGuard } from '../capacity/disk-space-guard.js';
-import type { Components } from '../components.js';
-import { hasReached } from '../replica/session-position.js';
-import { kvMachineOf, readStateSync } from '../replica/state-access.js';
-import type { HeldWrite } from './held-writes.js';
-import { waitBudgetMs } from './lock-queue.js';
-import { awaitUnlock } from './locked-reads.js';
-import type { KeyWriteWaiter, Proposer, Rejection } from './proposer.js';
-import type { RequestCounter } from './request-counter.js';
+} from '../../storage/store/index.ts';
+import type { DiskSpaceGuard } from '../capacity/disk-space-guard.ts';
+import type { Components } from '../components.ts';
+import { hasReached } from '../replica/session-position.ts';
+import { kvMachineOf, readStateSync } from '../replica/state-access.ts';
+import type { HeldWrite } from './held-writes.ts';
+import { waitBudgetMs } from './lock-queue.ts';
+import { awaitUnlock } from './locked-reads.ts';
+import type { KeyWriteWaiter, Proposer, Rejection } from './proposer.ts';
+import type { RequestCounter } from './request-counter.ts';
 
 /** Limit on the reads that wait for the disk. Without it, retries would pile up while the disk is stalled. */
 const MAX_LOADING_READS = 65_536;

@@ -5,9 +5,9 @@
  * The queue looks ahead to the end of the log. A key counts as locked once a prepare is proposed and as free once its
  * release is proposed, so a release and the next request share an append.
  */
-import type { Clock, Replica, Timer } from '../../../raft/index.js';
-import { containsSlot, type SlotRanges } from '../../../shardctrl/index.js';
-import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
+import type { Clock, Replica, Timer } from '../../../raft/index.ts';
+import { containsSlot, type SlotRanges } from '../../../shardctrl/index.ts';
+import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.ts';
 import {
   hasNameIn,
   isInRanges,
@@ -16,10 +16,10 @@ import {
   type Prepared,
   reachSlots,
   type TxnView,
-} from '../../storage/store/index.js';
-import { kvMachineOf } from '../replica/state-access.js';
-import { trackAge } from '../rpc/deadline.js';
-import { withTimeout } from '../rpc/waiting.js';
+} from '../../storage/store/index.ts';
+import { kvMachineOf } from '../replica/state-access.ts';
+import { trackAge } from '../rpc/deadline.ts';
+import { withTimeout } from '../rpc/waiting.ts';
 
 /** How long one attempt of a request waits for locks. Its router then retries. */
 export const LOCK_WAIT_MS = 500;

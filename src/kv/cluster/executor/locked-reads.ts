@@ -5,13 +5,13 @@
  * A read waits only for the locks that exist when it passes its read barrier, so it cannot starve. A transaction that
  * locks the key later also commits after the read began, and the read is ordered before it.
  */
-import type { Clock, Replica } from '../../../raft/index.js';
-import { boundBefore } from '../../api/data/key-range.js';
-import { RESERVED_START } from '../../api/data/reserved-keys.js';
-import type { ListRequest, Prepared } from '../../storage/store/index.js';
-import { kvMachineOf } from '../replica/state-access.js';
-import { awaitApplied } from '../rpc/waiting.js';
-import { LOCK_WAIT_MS } from './lock-queue.js';
+import type { Clock, Replica } from '../../../raft/index.ts';
+import { boundBefore } from '../../api/data/key-range.ts';
+import { RESERVED_START } from '../../api/data/reserved-keys.ts';
+import type { ListRequest, Prepared } from '../../storage/store/index.ts';
+import { kvMachineOf } from '../replica/state-access.ts';
+import { awaitApplied } from '../rpc/waiting.ts';
+import { LOCK_WAIT_MS } from './lock-queue.ts';
 
 /** Resolves to true when `holder` has released its locks, or to false after `LOCK_WAIT_MS` or if the replica halts. */
 export const awaitUnlock = (clock: Clock, replica: Replica, holder: Prepared): Promise<boolean> =>

@@ -2,8 +2,8 @@
  * The last step of every key write and transaction command on a shard's leader: checks that the command may still be
  * proposed, timestamps it and passes it to Raft. Callers have already waited for any locks.
  */
-import type { ProposalWaiter, Replica } from '../../../raft/index.js';
-import type { Span } from '../../api/telemetry/tracing.js';
+import type { ProposalWaiter, Replica } from '../../../raft/index.ts';
+import type { Span } from '../../api/telemetry/tracing.ts';
 import {
   addsData,
   hasExpiryTime,
@@ -13,12 +13,12 @@ import {
   levelOf,
   setTimestamp,
   toClusterTime,
-} from '../../storage/store/index.js';
-import type { DiskSpaceGuard } from '../capacity/disk-space-guard.js';
-import type { Components } from '../components.js';
-import { kvMachineOf } from '../replica/state-access.js';
-import { withCommitSpan } from './commit-span.js';
-import { type AdmittedWrite, proposeJoined, type StepProposer, type WriteRejection } from './joined-writes.js';
+} from '../../storage/store/index.ts';
+import type { DiskSpaceGuard } from '../capacity/disk-space-guard.ts';
+import type { Components } from '../components.ts';
+import { kvMachineOf } from '../replica/state-access.ts';
+import { withCommitSpan } from './commit-span.ts';
+import { type AdmittedWrite, proposeJoined, type StepProposer, type WriteRejection } from './joined-writes.ts';
 
 /** Why a request was not executed. A rejected write was certainly not applied. */
 export type Rejection = WriteRejection | 'no_replica' | 'too_stale' | 'locked';

@@ -1,5 +1,5 @@
 /** Reports the requests that a shard executes, from which the controller finds hot slots and keys. */
-import type { LockKey } from '../../storage/store/index.js';
+import type { LockKey } from '../../storage/store/index.ts';
 
 /** Receives load statistics. The count methods return true if the request's key should be sampled. */
 export interface RequestCounter {

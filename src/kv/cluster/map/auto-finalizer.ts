@@ -2,7 +2,7 @@
  * Finalizes a cluster that is below the lowest feature level at which this build serves clients. Every node does this,
  * because the controller leader may run the previous release. See "Skipped releases" in docs/design/upgrades.md.
  */
-import type { NodeId } from '../../../raft/index.js';
+import type { NodeId } from '../../../raft/index.ts';
 import {
   groupName,
   groupsOf,
@@ -11,11 +11,11 @@ import {
   isFormed,
   type ShardMap,
   targetLevel,
-} from '../../../shardctrl/index.js';
-import type { Components } from '../components.js';
-import { gather } from '../rpc/gather.js';
-import { delay } from '../rpc/waiting.js';
-import { raiseMinLevelMethod } from './node-levels.js';
+} from '../../../shardctrl/index.ts';
+import type { Components } from '../components.ts';
+import { gather } from '../rpc/gather.ts';
+import { delay } from '../rpc/waiting.ts';
+import { raiseMinLevelMethod } from './node-levels.ts';
 
 const RETRY_MS = 250;
 const CALL_TIMEOUT_MS = 2_000;

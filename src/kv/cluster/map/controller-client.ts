@@ -1,5 +1,5 @@
 /** Calls the controller from any node. Queries return null if the controller does not respond within the timeout. */
-import type { NodeId } from '../../../raft/index.js';
+import type { NodeId } from '../../../raft/index.ts';
 import {
   type AccessTable,
   type AuditedReceipt,
@@ -7,10 +7,10 @@ import {
   type ControllerCommand,
   type PlanThroughput,
   type PlanWork,
-} from '../../../shardctrl/index.js';
-import { Deadline } from '../rpc/deadline.js';
-import type { RetryPolicy } from '../rpc/retry.js';
-import type { WriteDeadlines } from '../time/write-deadlines.js';
+} from '../../../shardctrl/index.ts';
+import { Deadline } from '../rpc/deadline.ts';
+import type { RetryPolicy } from '../rpc/retry.ts';
+import type { WriteDeadlines } from '../time/write-deadlines.ts';
 import {
   controllerMethods,
   type MapResponse,
@@ -20,8 +20,8 @@ import {
   type PlanShards,
   type ProposeResponse,
   type ReceiptsResponse,
-} from './controller-methods.js';
-import { callLeader, type LeaderCallOptions, type LeaderMethod } from './leader-call.js';
+} from './controller-methods.ts';
+import { callLeader, type LeaderCallOptions, type LeaderMethod } from './leader-call.ts';
 
 const QUERY: RetryPolicy = { delayMs: 50, attemptMs: () => 2_000 };
 /** A proposal that times out cannot be retried, so its attempt gets all the time. */

@@ -23,9 +23,9 @@ import {
   shardMapSchema,
   type Tombstone,
   type UndoBasis,
-} from '../../../shardctrl/index.js';
-import { Method } from '../rpc/typed-rpc.js';
-import { defineLeaderMethod } from './leader-call.js';
+} from '../../../shardctrl/index.ts';
+import { Method } from '../rpc/typed-rpc.ts';
+import { defineLeaderMethod } from './leader-call.ts';
 
 export interface MapResponse {
   readonly map: ShardMap;

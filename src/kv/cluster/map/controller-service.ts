@@ -2,7 +2,7 @@
  * Serves the controller's RPC methods from this node's controller replica. Only the leader accepts proposals; any
  * member serves queries after a read barrier.
  */
-import { type Clock, type Replica, type ReplicaHost, readBarrier } from '../../../raft/index.js';
+import { type Clock, type Replica, type ReplicaHost, readBarrier } from '../../../raft/index.ts';
 import {
   CONTROLLER_GROUP,
   type ControllerCommand,
@@ -12,12 +12,12 @@ import {
   encodeControllerCommand,
   planWorkOf,
   type ShardMap,
-} from '../../../shardctrl/index.js';
-import type { Rpc } from '../rpc/rpc.js';
-import { pack } from '../rpc/typed-rpc.js';
-import { propose } from '../rpc/waiting.js';
-import type { ClusterClock } from '../time/cluster-clock.js';
-import type { ProposalClock } from '../time/proposal-clock.js';
+} from '../../../shardctrl/index.ts';
+import type { Rpc } from '../rpc/rpc.ts';
+import { pack } from '../rpc/typed-rpc.ts';
+import { propose } from '../rpc/waiting.ts';
+import type { ClusterClock } from '../time/cluster-clock.ts';
+import type { ProposalClock } from '../time/proposal-clock.ts';
 import {
   controllerMethods,
   type LateResponse,
@@ -26,8 +26,8 @@ import {
   type PlanReport,
   type PlanShards,
   type ProposeResponse,
-} from './controller-methods.js';
-import type { LeaderMethod, LeaderResponse } from './leader-call.js';
+} from './controller-methods.ts';
+import type { LeaderMethod, LeaderResponse } from './leader-call.ts';
 
 const BARRIER_MS = 2_000;
 

@@ -1,5 +1,5 @@
 /** Tracks the leader of each Raft group, from the local replica if possible and otherwise from peers' hints. */
-import type { Clock, GroupId, NodeId, Replica, ReplicaHost } from '../../../raft/index.js';
+import type { Clock, GroupId, NodeId, Replica, ReplicaHost } from '../../../raft/index.ts';
 
 /** The local replica's view is ignored after this long without contact with its leader. */
 const STALE_MS = 5_000;

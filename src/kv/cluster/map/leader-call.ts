@@ -1,11 +1,11 @@
 /** Calls the leader of a Raft group, following redirects and retrying until a deadline. */
 import * as z from 'zod';
-import type { GroupId, NodeId } from '../../../raft/index.js';
-import type { Span } from '../../api/telemetry/tracing.js';
-import type { Deadline } from '../rpc/deadline.js';
-import { Retry, type RetryOptions, type RetryPolicy } from '../rpc/retry.js';
-import { defineMethod, type Method, type RpcMethod } from '../rpc/typed-rpc.js';
-import type { LeaderCache } from './leader-cache.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
+import type { Span } from '../../api/telemetry/tracing.ts';
+import type { Deadline } from '../rpc/deadline.ts';
+import { Retry, type RetryOptions, type RetryPolicy } from '../rpc/retry.ts';
+import { defineMethod, type Method, type RpcMethod } from '../rpc/typed-rpc.ts';
+import type { LeaderCache } from './leader-cache.ts';
 
 /** A result, or a redirect. `unknown` is true if the request may have been applied nevertheless. */
 export type LeaderResponse<T> =

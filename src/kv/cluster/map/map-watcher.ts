@@ -3,18 +3,18 @@
  * controller when a peer reports a newer epoch.
  */
 
-import { type Clock, every, type ReplicaHost, type Timer } from '../../../raft/index.js';
+import { type Clock, every, type ReplicaHost, type Timer } from '../../../raft/index.ts';
 import {
   CONTROLLER_GROUP,
   type ControllerStateMachine,
   fanOutIntervalMs,
   targetLevel,
-} from '../../../shardctrl/index.js';
-import { delay } from '../rpc/waiting.js';
-import type { ControllerClient } from './controller-client.js';
-import { controllerMachineOf } from './controller-service.js';
-import type { NodeLevels } from './node-levels.js';
-import type { ShardMapCache } from './shard-map-cache.js';
+} from '../../../shardctrl/index.ts';
+import { delay } from '../rpc/waiting.ts';
+import type { ControllerClient } from './controller-client.ts';
+import { controllerMachineOf } from './controller-service.ts';
+import type { NodeLevels } from './node-levels.ts';
+import type { ShardMapCache } from './shard-map-cache.ts';
 
 const POLL_MS = 1_000;
 

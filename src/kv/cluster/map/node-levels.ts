@@ -1,6 +1,6 @@
 /** The lowest and highest feature level at which this node can run. See docs/design/upgrades.md. */
 import * as z from 'zod';
-import { defineMethod, Method } from '../rpc/typed-rpc.js';
+import { defineMethod, Method } from '../rpc/typed-rpc.ts';
 
 /** Makes a node durably raise the minimum level of its data directory. The response is the node's incarnation. */
 export const raiseMinLevelMethod = defineMethod(Method.RaiseMinLevel, z.object({ level: z.int().min(1) }), z.string());

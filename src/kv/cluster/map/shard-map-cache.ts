@@ -5,7 +5,7 @@
  * gap. A wrong hint only costs a retry, because shards check ownership when they apply a request.
  */
 
-import type { GroupId, NodeId } from '../../../raft/index.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
 import {
   activeLevel,
   containsSlot,
@@ -22,9 +22,9 @@ import {
   subtractSlots,
   type Tombstone,
   unionSlots,
-} from '../../../shardctrl/index.js';
-import { type ApiError, upgradeRequired } from '../../api/result.js';
-import type { NodeLevels } from './node-levels.js';
+} from '../../../shardctrl/index.ts';
+import { type ApiError, upgradeRequired } from '../../api/result.ts';
+import type { NodeLevels } from './node-levels.ts';
 
 const NO_NODES: readonly NodeId[] = [];
 

@@ -1,9 +1,9 @@
 /** RPC methods for reading and changing the membership of any Raft group, including the controller. */
 
 import * as z from 'zod';
-import type { MemberStep, Membership } from '../../../shardctrl/index.js';
-import { defineLeaderMethod } from '../map/leader-call.js';
-import { Method } from '../rpc/typed-rpc.js';
+import type { MemberStep, Membership } from '../../../shardctrl/index.ts';
+import { defineLeaderMethod } from '../map/leader-call.ts';
+import { Method } from '../rpc/typed-rpc.ts';
 
 const count = z.number().int().nonnegative();
 const member = z.object({ id: count, node: z.string().max(255) });

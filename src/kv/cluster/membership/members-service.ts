@@ -14,11 +14,11 @@ import {
   type ReplicaId,
   readBarrier,
   term,
-} from '../../../raft/index.js';
-import type { LearnerProgress, MemberStep, MemberStepResponse, Membership } from '../../../shardctrl/index.js';
-import type { LeaderResponse } from '../map/leader-call.js';
-import type { Rpc } from '../rpc/rpc.js';
-import { membersMethods } from './members-methods.js';
+} from '../../../raft/index.ts';
+import type { LearnerProgress, MemberStep, MemberStepResponse, Membership } from '../../../shardctrl/index.ts';
+import type { LeaderResponse } from '../map/leader-call.ts';
+import type { Rpc } from '../rpc/rpc.ts';
+import { membersMethods } from './members-methods.ts';
 
 const BARRIER_MS = 1_000;
 const MAX_TRANSFER_LAG_ENTRIES = 1_000;

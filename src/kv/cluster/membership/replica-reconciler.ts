@@ -9,7 +9,7 @@
  * replica starts empty and waits for a snapshot. So do all replicas of a shard that is split off, until a fork fills
  * them. A decommissioned node keeps its data for the operator to inspect, and so does a diverged replica.
  */
-import type { GroupId, ReplicaHost, Timer } from '../../../raft/index.js';
+import type { GroupId, ReplicaHost, Timer } from '../../../raft/index.ts';
 import {
   CONTROLLER_GROUP,
   type GroupMembers,
@@ -17,9 +17,9 @@ import {
   isIdTaken,
   isRecovering,
   type ShardMap,
-} from '../../../shardctrl/index.js';
-import type { Components } from '../components.js';
-import type { MapResponse } from '../map/controller-methods.js';
+} from '../../../shardctrl/index.ts';
+import type { Components } from '../components.ts';
+import type { MapResponse } from '../map/controller-methods.ts';
 
 const FETCH_TIMEOUT_MS = 1_000;
 const RETRY_MS = 200;

@@ -2,7 +2,7 @@
  * Finds the groups whose majority depends on a node, and has them repaired before this node stops. See
  * docs/design/stopping.md.
  */
-import type { GroupId, NodeId } from '../../../raft/index.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
 import {
   CONTROLLER_GROUP,
   type DemandView,
@@ -24,13 +24,13 @@ import {
   stopRepair,
   stopRisk,
   voterSets,
-} from '../../../shardctrl/index.js';
-import type { ProblemCause } from '../../api/admin/cluster.js';
-import type { DiskSpaceGuard } from '../capacity/disk-space-guard.js';
-import type { Components } from '../components.js';
-import type { NodeHealth } from '../peers/node-health.js';
-import { Deadline } from '../rpc/deadline.js';
-import { withTimeout } from '../rpc/waiting.js';
+} from '../../../shardctrl/index.ts';
+import type { ProblemCause } from '../../api/admin/cluster.ts';
+import type { DiskSpaceGuard } from '../capacity/disk-space-guard.ts';
+import type { Components } from '../components.ts';
+import type { NodeHealth } from '../peers/node-health.ts';
+import { Deadline } from '../rpc/deadline.ts';
+import { withTimeout } from '../rpc/waiting.ts';
 
 const POLL_MS = 100;
 /** The wait for a missing member can last for hours, and each poll sends requests to all peers. */

@@ -2,10 +2,10 @@
  * Transfers this node's leaderships: before a planned shutdown, so that no write waits for an election or ends with an
  * unknown outcome, and while the node is degraded.
  */
-import { NO_REPLICA, type NodeId, type Replica } from '../../../raft/index.js';
-import type { Components } from '../components.js';
-import { Severity } from '../peers/node-health.js';
-import { delay } from '../rpc/waiting.js';
+import { NO_REPLICA, type NodeId, type Replica } from '../../../raft/index.ts';
+import type { Components } from '../components.ts';
+import { Severity } from '../peers/node-health.ts';
+import { delay } from '../rpc/waiting.ts';
 
 const POLL_MS = 10;
 /** Outlasts a wait for a lock, and a transaction's call to another shard. */

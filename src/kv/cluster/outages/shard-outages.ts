@@ -9,19 +9,19 @@
  *                 request's timeout, the request fails at once. Waiting would delay the requests for other shards that
  *                 share its connection or its batch.
  */
-import type { GroupId, NodeId, Transport } from '../../../raft/index.js';
-import { shardName } from '../../../shardctrl/index.js';
-import type { ApiError } from '../../api/index.js';
-import { formatDuration } from '../../api/text/duration.js';
-import { quotedKey } from '../../api/text/key-json.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
-import type { NodeHealth } from '../peers/node-health.js';
-import { HEARTBEAT_INTERVAL_MS, type NodeLiveness } from '../peers/node-liveness.js';
-import { shardMethods } from '../replica/shard-methods.js';
-import { gather } from '../rpc/gather.js';
-import { sharedRead } from '../rpc/shared-read.js';
-import { ShardProbes, type ShardProbesOptions } from './shard-probes.js';
-import { type StuckLock, StuckLocks, type StuckLocksOptions } from './stuck-locks.js';
+import type { GroupId, NodeId, Transport } from '../../../raft/index.ts';
+import { shardName } from '../../../shardctrl/index.ts';
+import type { ApiError } from '../../api/index.ts';
+import { formatDuration } from '../../api/text/duration.ts';
+import { quotedKey } from '../../api/text/key-json.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
+import type { NodeHealth } from '../peers/node-health.ts';
+import { HEARTBEAT_INTERVAL_MS, type NodeLiveness } from '../peers/node-liveness.ts';
+import { shardMethods } from '../replica/shard-methods.ts';
+import { gather } from '../rpc/gather.ts';
+import { sharedRead } from '../rpc/shared-read.ts';
+import { ShardProbes, type ShardProbesOptions } from './shard-probes.ts';
+import { type StuckLock, StuckLocks, type StuckLocksOptions } from './stuck-locks.ts';
 
 /**
  * A shard never counts as lost after a shorter outage, even for a request with a shorter timeout. Heartbeats take this

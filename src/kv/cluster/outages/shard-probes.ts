@@ -3,11 +3,11 @@
  * most one probe in flight. All callers share its result and its timeout, so a caller that arrives after the timeout
  * gets false at once instead of waiting again.
  */
-import type { Clock, GroupId } from '../../../raft/index.js';
-import { ShardUnavailable } from '../../../shardctrl/index.js';
-import type { ShardClient } from '../replica/shard-client.js';
-import { shardMethods } from '../replica/shard-methods.js';
-import { withTimeout } from '../rpc/waiting.js';
+import type { Clock, GroupId } from '../../../raft/index.ts';
+import { ShardUnavailable } from '../../../shardctrl/index.ts';
+import type { ShardClient } from '../replica/shard-client.ts';
+import { shardMethods } from '../replica/shard-methods.ts';
+import { withTimeout } from '../rpc/waiting.ts';
 
 /** A shard counts as unavailable while its probe has been unanswered for longer than this. */
 const RESPONSE_MS = 500;

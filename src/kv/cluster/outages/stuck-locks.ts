@@ -5,9 +5,9 @@
  * keys can fail at once instead of waiting for their timeout.
  */
 import * as z from 'zod';
-import type { Clock, GroupId, NodeId, ReplicaHost } from '../../../raft/index.js';
-import { slotOfRange } from '../../api/data/key-range.js';
-import type { KeyRange } from '../../api/index.js';
+import type { Clock, GroupId, NodeId, ReplicaHost } from '../../../raft/index.ts';
+import { slotOfRange } from '../../api/data/key-range.ts';
+import type { KeyRange } from '../../api/index.ts';
 import {
   isInRanges,
   type LockKey,
@@ -15,12 +15,12 @@ import {
   type NameRange,
   nameRange,
   type Prepared,
-} from '../../storage/store/index.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
-import { kvMachineOf, shardReplicas } from '../replica/state-access.js';
-import { gather } from '../rpc/gather.js';
-import type { Rpc } from '../rpc/rpc.js';
-import { defineMethod, Method } from '../rpc/typed-rpc.js';
+} from '../../storage/store/index.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
+import { kvMachineOf, shardReplicas } from '../replica/state-access.ts';
+import { gather } from '../rpc/gather.ts';
+import type { Rpc } from '../rpc/rpc.ts';
+import { defineMethod, Method } from '../rpc/typed-rpc.ts';
 
 const POLL_MS = 2_000;
 /** Limits the locked keys that one node reports. A request for an unreported key waits until its timeout. */

@@ -3,9 +3,9 @@
  * or a stale one, the book also uses the configuration, node.json, seed discovery and the controller members that other
  * nodes report.
  */
-import type { DiscoveredNode, NodeId, PeerAddress } from '../../../raft/index.js';
-import { isKeptOut } from '../../../shardctrl/index.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
+import type { DiscoveredNode, NodeId, PeerAddress } from '../../../raft/index.ts';
+import { isKeptOut } from '../../../shardctrl/index.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
 
 export interface NodeAddress {
   readonly id: NodeId;

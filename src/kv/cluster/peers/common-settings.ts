@@ -2,9 +2,9 @@
  * Finds the settings that should be equal on all nodes and are not. Each heartbeat has a checksum of its sender's
  * settings, and the settings themselves only if the receiver's checksum differs.
  */
-import { crc32 } from '../../../crc.js';
-import type { NodeId } from '../../../raft/index.js';
-import type { Heartbeat, NodeLiveness } from './node-liveness.js';
+import { crc32 } from 'node:zlib';
+import type { NodeId } from '../../../raft/index.ts';
+import type { Heartbeat, NodeLiveness } from './node-liveness.ts';
 
 /** Values as text, by the setting's name in the configuration file. */
 export type SettingValues = Readonly<Record<string, string>>;

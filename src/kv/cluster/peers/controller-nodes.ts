@@ -1,8 +1,8 @@
 /** Finds the controller's nodes: from the local replica if it is current, otherwise from the address book. */
-import type { NodeId, ReplicaHost, ReplicaId } from '../../../raft/index.js';
-import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
-import type { AddressBook } from './address-book.js';
+import type { NodeId, ReplicaHost, ReplicaId } from '../../../raft/index.ts';
+import { CONTROLLER_GROUP } from '../../../shardctrl/index.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
+import type { AddressBook } from './address-book.ts';
 
 export function findControllerNodes(
   host: ReplicaHost,

@@ -5,11 +5,11 @@
  * The removed node then rejects every request. It does not exit, because a supervisor would restart it, and it keeps
  * its files, because they may be the last copy of some data.
  */
-import type { Clock, EventSink, NodeId, PeerAddress, ReplicaHost, Timer } from '../../../raft/index.js';
-import { CONTROLLER_GROUP, type NodeEntry, type ShardMap, shardName } from '../../../shardctrl/index.js';
-import { delay } from '../rpc/waiting.js';
-import type { FenceKind } from './fences.js';
-import { ANNOUNCE_INTERVAL_MS } from './removed-ids.js';
+import type { Clock, EventSink, NodeId, PeerAddress, ReplicaHost, Timer } from '../../../raft/index.ts';
+import { CONTROLLER_GROUP, type NodeEntry, type ShardMap, shardName } from '../../../shardctrl/index.ts';
+import { delay } from '../rpc/waiting.ts';
+import type { FenceKind } from './fences.ts';
+import { ANNOUNCE_INTERVAL_MS } from './removed-ids.ts';
 
 const GRACE_PERIOD_MS = 2_000;
 const DRAIN_POLL_MS = 20;

@@ -2,7 +2,7 @@
  * Measures how long this node waits for each resource that a write needs. It only reads totals that are kept anyway,
  * and sends no probes. slow-node-detector.ts compares the results with those of the node's peers.
  */
-import type { Clock, DurationHistogram, ReplicaHost } from '../../../raft/index.js';
+import type { Clock, DurationHistogram, ReplicaHost } from '../../../raft/index.ts';
 
 /** The CPU comes first, because a process that does not run also seems to wait for everything else. */
 export const RESOURCES = ['cpu', 'disk', 'network', 'apply'] as const;

@@ -5,7 +5,7 @@
  * The rejection of a replaced node names the other replaced incarnations too. It then rejects those in turn, and nodes
  * that were lost together stop even if only one of them reaches a survivor.
  */
-import { type Admission, type Identity, removalRejection } from '../../../raft/index.js';
+import { type Admission, type Identity, removalRejection } from '../../../raft/index.ts';
 
 /** `drained` is like `removed`, except that the node's next start discards its data and joins as a new incarnation. */
 export type FenceKind = 'drained' | 'removed' | 'replaced';

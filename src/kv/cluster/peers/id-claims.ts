@@ -6,10 +6,10 @@
  * member when that reboots, perhaps months later, so every node that learns of a duplicate keeps a marker for it.
  */
 import * as z from 'zod';
-import type { Clock, EventSink, Identity, NodeId } from '../../../raft/index.js';
-import { isIdTaken } from '../../../shardctrl/index.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
-import type { Markers } from './markers.js';
+import type { Clock, EventSink, Identity, NodeId } from '../../../raft/index.ts';
+import { isIdTaken } from '../../../shardctrl/index.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
+import type { Markers } from './markers.ts';
 
 /** How long a claim is reported. A running claimant renews it, because it reconnects at least once a second. */
 const CLAIM_TTL_MS = 5_000;

@@ -6,9 +6,9 @@
  * first member by name draws up that list, and only if every other member reports having none. The others copy it from
  * any heartbeat. A wiped node is in no list, so it never votes or acknowledges, whatever its peers know.
  */
-import type { EventSink, NodeId, PeerAddress, ReplicaHost } from '../../../raft/index.js';
-import { CONTROLLER_GROUP, controllerMembers, type NodeEntry } from '../../../shardctrl/index.js';
-import type { Heartbeat, NodeLiveness } from './node-liveness.js';
+import type { EventSink, NodeId, PeerAddress, ReplicaHost } from '../../../raft/index.ts';
+import { CONTROLLER_GROUP, controllerMembers, type NodeEntry } from '../../../shardctrl/index.ts';
+import type { Heartbeat, NodeLiveness } from './node-liveness.ts';
 
 const MISMATCH_HINT =
   'Use the same value on all nodes, then empty the data_dir of those that differed and restart them';

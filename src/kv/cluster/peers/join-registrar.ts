@@ -1,7 +1,7 @@
 /** Registers joining nodes with the controller, which rejects an id that is in use or was removed permanently. */
-import type { EventSink, NodeId } from '../../../raft/index.js';
-import type { ControllerClient } from '../map/controller-client.js';
-import type { Heartbeat } from './node-liveness.js';
+import type { EventSink, NodeId } from '../../../raft/index.ts';
+import type { ControllerClient } from '../map/controller-client.ts';
+import type { Heartbeat } from './node-liveness.ts';
 
 const REGISTER_TIMEOUT_MS = 2_000;
 

@@ -4,12 +4,12 @@
  * its connections are rejected.
  */
 import * as z from 'zod';
-import type { NodeId, ReplicaHost } from '../../../raft/index.js';
-import { type CorruptReplica, isIdTaken, type UnfitReplica } from '../../../shardctrl/index.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
-import type { MessageOf } from '../rpc/typed-rpc.js';
-import { type Claim, claimsSchema, type IdClaims } from './id-claims.js';
-import type { SpaceShortage } from './space-shortage.js';
+import type { NodeId, ReplicaHost } from '../../../raft/index.ts';
+import { type CorruptReplica, isIdTaken, type UnfitReplica } from '../../../shardctrl/index.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
+import type { MessageOf } from '../rpc/typed-rpc.ts';
+import { type Claim, claimsSchema, type IdClaims } from './id-claims.ts';
+import type { SpaceShortage } from './space-shortage.ts';
 
 const MAX_REASON_CHARS = 200;
 

@@ -14,15 +14,15 @@ import {
   type Replica,
   type ReplicaHost,
   type Timer,
-} from '../../../raft/index.js';
-import { groupLabel, groupsOf } from '../../../shardctrl/index.js';
-import type { ProblemCause } from '../../api/admin/cluster.js';
-import { listText } from '../../api/text/list.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
-import { type DelaySources, delayMeter, type Resource } from './delay-meter.js';
-import type { Heartbeat, NodeLiveness, Problem } from './node-liveness.js';
-import { type DelayReport, SlowNodeDetector, type Slowness } from './slow-node-detector.js';
-import { SpaceShortage } from './space-shortage.js';
+} from '../../../raft/index.ts';
+import { groupLabel, groupsOf } from '../../../shardctrl/index.ts';
+import type { ProblemCause } from '../../api/admin/cluster.ts';
+import { listText } from '../../api/text/list.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
+import { type DelaySources, delayMeter, type Resource } from './delay-meter.ts';
+import type { Heartbeat, NodeLiveness, Problem } from './node-liveness.ts';
+import { type DelayReport, SlowNodeDetector, type Slowness } from './slow-node-detector.ts';
+import { SpaceShortage } from './space-shortage.ts';
 
 const POLL_MS = 250;
 /** The limits below are multiples of the election timeout, or of this if the timeout is shorter. */

@@ -6,18 +6,18 @@
  * the number of nodes, or the cost per node grows quadratically.
  */
 
+import { crc32 } from 'node:zlib';
 import * as z from 'zod';
-import { crc32 } from '../../../crc.js';
-import { type Clock, every, type GroupId, type NodeId, type Timer } from '../../../raft/index.js';
-import { nodeEntrySchema } from '../../../shardctrl/index.js';
-import { levelDbBuild, type ProblemCause, problemCause } from '../../api/admin/cluster.js';
-import { capacityReportSchema } from '../../config/resources/cluster-capacity.js';
-import type { Rpc } from '../rpc/rpc.js';
-import { defineMethod, type MessageOf, Method } from '../rpc/typed-rpc.js';
-import { type RateController, throttleReportSchema } from '../throttle/rate-controller.js';
-import { type ClusterClock, clockReportSchema } from '../time/cluster-clock.js';
-import { lossReportSchema } from './loss-reports.js';
-import { delayReportSchema } from './slow-node-detector.js';
+import { type Clock, every, type GroupId, type NodeId, type Timer } from '../../../raft/index.ts';
+import { nodeEntrySchema } from '../../../shardctrl/index.ts';
+import { levelDbBuild, type ProblemCause, problemCause } from '../../api/admin/cluster.ts';
+import { capacityReportSchema } from '../../config/resources/cluster-capacity.ts';
+import type { Rpc } from '../rpc/rpc.ts';
+import { defineMethod, type MessageOf, Method } from '../rpc/typed-rpc.ts';
+import { type RateController, throttleReportSchema } from '../throttle/rate-controller.ts';
+import { type ClusterClock, clockReportSchema } from '../time/cluster-clock.ts';
+import { lossReportSchema } from './loss-reports.ts';
+import { delayReportSchema } from './slow-node-detector.ts';
 
 export const HEARTBEAT_INTERVAL_MS = 1_000;
 const SUSPECT_AFTER_MS = 3_000;

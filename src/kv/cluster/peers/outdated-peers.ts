@@ -2,11 +2,11 @@
  * Keeps out the nodes whose build is too old. A handshake does not name the build, so only a node's first heartbeat
  * shows that. See "Nodes that are too old" in docs/design/upgrades.md.
  */
-import type { Admission, Clock, EventSink, NodeId } from '../../../raft/index.js';
-import { incarnationOf, targetLevel } from '../../../shardctrl/index.js';
-import type { NodeLevels } from '../map/node-levels.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
-import type { Heartbeat } from './node-liveness.js';
+import type { Admission, Clock, EventSink, NodeId } from '../../../raft/index.ts';
+import { incarnationOf, targetLevel } from '../../../shardctrl/index.ts';
+import type { NodeLevels } from '../map/node-levels.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
+import type { Heartbeat } from './node-liveness.ts';
 
 /** Long enough for the node to dial again and read the advice. Afterwards it can show that it has been upgraded. */
 const REJECT_MS = 2_000;

@@ -14,7 +14,7 @@ import type {
   PeerRejection,
   ReplicaHost,
   Transport,
-} from '../../../raft/index.js';
+} from '../../../raft/index.ts';
 import {
   CONTROLLER_GROUP,
   fanOutIntervalMs,
@@ -26,32 +26,32 @@ import {
   reusableId,
   type ShardMap,
   targetLevel,
-} from '../../../shardctrl/index.js';
-import type { ClusterCapacity } from '../../config/resources/cluster-capacity.js';
-import type { DiskSpaceGuard } from '../capacity/disk-space-guard.js';
-import type { ControllerClient } from '../map/controller-client.js';
-import type { LeaderCache } from '../map/leader-cache.js';
-import type { MapWatcher } from '../map/map-watcher.js';
-import type { NodeLevels } from '../map/node-levels.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
-import { sharedRead } from '../rpc/shared-read.js';
-import { delay } from '../rpc/waiting.js';
-import type { AddressBook, NodeAddress } from './address-book.js';
-import type { CommonSettings } from './common-settings.js';
-import { findControllerNodes } from './controller-nodes.js';
-import { Decommission, DrainedWhileDownError } from './decommission.js';
-import { type FenceKind, Fences } from './fences.js';
-import { IdClaims } from './id-claims.js';
-import { InitialMembers } from './initial-members.js';
-import { JoinRegistrar } from './join-registrar.js';
-import { LossReports } from './loss-reports.js';
-import type { Markers } from './markers.js';
-import type { NodeHealth } from './node-health.js';
-import type { Heartbeat, LocalStatus, NodeLiveness } from './node-liveness.js';
-import { OutdatedPeers } from './outdated-peers.js';
-import { Readmission, replaceHint } from './readmission.js';
-import { RemovedIds } from './removed-ids.js';
-import { SeedDiscovery } from './seed-discovery.js';
+} from '../../../shardctrl/index.ts';
+import type { ClusterCapacity } from '../../config/resources/cluster-capacity.ts';
+import type { DiskSpaceGuard } from '../capacity/disk-space-guard.ts';
+import type { ControllerClient } from '../map/controller-client.ts';
+import type { LeaderCache } from '../map/leader-cache.ts';
+import type { MapWatcher } from '../map/map-watcher.ts';
+import type { NodeLevels } from '../map/node-levels.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
+import { sharedRead } from '../rpc/shared-read.ts';
+import { delay } from '../rpc/waiting.ts';
+import type { AddressBook, NodeAddress } from './address-book.ts';
+import type { CommonSettings } from './common-settings.ts';
+import { findControllerNodes } from './controller-nodes.ts';
+import { Decommission, DrainedWhileDownError } from './decommission.ts';
+import { type FenceKind, Fences } from './fences.ts';
+import { IdClaims } from './id-claims.ts';
+import { InitialMembers } from './initial-members.ts';
+import { JoinRegistrar } from './join-registrar.ts';
+import { LossReports } from './loss-reports.ts';
+import type { Markers } from './markers.ts';
+import type { NodeHealth } from './node-health.ts';
+import type { Heartbeat, LocalStatus, NodeLiveness } from './node-liveness.ts';
+import { OutdatedPeers } from './outdated-peers.ts';
+import { Readmission, replaceHint } from './readmission.ts';
+import { RemovedIds } from './removed-ids.ts';
+import { SeedDiscovery } from './seed-discovery.ts';
 
 /** The time within which a new map reaches a node that is in contact with the controller's leader. */
 const MAP_DELAY_MS = 2_000;

@@ -4,10 +4,10 @@
  * An initial member with an empty disk bootstraps a controller replica under its old replica id. It must delete that
  * replica before it saves the cluster id: the saved id prevents another bootstrap, and lets the cluster admit the node.
  */
-import type { Clock, NodeId, ReplicaHost } from '../../../raft/index.js';
-import { CONTROLLER_GROUP, incarnationOf, type NodeEntry } from '../../../shardctrl/index.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
-import { delay } from '../rpc/waiting.js';
+import type { Clock, NodeId, ReplicaHost } from '../../../raft/index.ts';
+import { CONTROLLER_GROUP, incarnationOf, type NodeEntry } from '../../../shardctrl/index.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
+import { delay } from '../rpc/waiting.ts';
 
 const RETRY_MS = 20;
 

@@ -4,9 +4,9 @@
  * The rejected node acts on a single response, and this node's map may be outdated. A response therefore states only
  * what stays true forever: that one incarnation was drained, or that the id was removed permanently.
  */
-import { type Admission, type Clock, type Identity, type NodeId, removalRejection } from '../../../raft/index.js';
-import { mayReuseId, reusableId } from '../../../shardctrl/index.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
+import { type Admission, type Clock, type Identity, type NodeId, removalRejection } from '../../../raft/index.ts';
+import { mayReuseId, reusableId } from '../../../shardctrl/index.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
 
 /** How often a removed node that is still running contacts its former peers. */
 export const ANNOUNCE_INTERVAL_MS = 2_000;

@@ -7,12 +7,12 @@
  */
 
 import * as z from 'zod';
-import type { Clock, NodeId, ReplicaHost } from '../../../raft/index.js';
-import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
-import type { CallResult, Rpc } from '../rpc/rpc.js';
-import { defineMethod, Method } from '../rpc/typed-rpc.js';
-import { delay } from '../rpc/waiting.js';
-import type { NodeLiveness } from './node-liveness.js';
+import type { Clock, NodeId, ReplicaHost } from '../../../raft/index.ts';
+import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.ts';
+import type { CallResult, Rpc } from '../rpc/rpc.ts';
+import { defineMethod, Method } from '../rpc/typed-rpc.ts';
+import { delay } from '../rpc/waiting.ts';
+import type { NodeLiveness } from './node-liveness.ts';
 
 /** Heartbeats test the direct link, and relaying is limited to one hop to prevent loops. */
 const NEVER_RELAYED: readonly Method[] = [Method.Hello, Method.Relay];

@@ -2,10 +2,10 @@
  * Probes the addresses in the configuration to learn which nodes listen there. This is needed to join a cluster, and
  * to find it again if its nodes were restarted at addresses that are not in the shard map.
  */
-import type { Clock, DiscoveredNode, NodeId, Timer, Transport } from '../../../raft/index.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
-import type { AddressBook } from './address-book.js';
-import type { NodeLiveness } from './node-liveness.js';
+import type { Clock, DiscoveredNode, NodeId, Timer, Transport } from '../../../raft/index.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
+import type { AddressBook } from './address-book.ts';
+import type { NodeLiveness } from './node-liveness.ts';
 
 const JOIN_INTERVAL_MS = 1_000;
 const REDISCOVERY_INTERVAL_MS = 2_000;

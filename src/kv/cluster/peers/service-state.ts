@@ -1,9 +1,9 @@
 /** Decides whether clients should use another node than this one. See docs/design/node.md, "Leaving service". */
-import type { NodeId } from '../../../raft/index.js';
-import { hasAnyReplica } from '../../../shardctrl/index.js';
-import type { OutOfService } from '../../api/admin/cluster.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
-import type { NodeLiveness } from './node-liveness.js';
+import type { NodeId } from '../../../raft/index.ts';
+import { hasAnyReplica } from '../../../shardctrl/index.ts';
+import type { OutOfService } from '../../api/admin/cluster.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
+import type { NodeLiveness } from './node-liveness.ts';
 
 interface ServiceStateOptions {
   readonly self: NodeId;

@@ -3,8 +3,8 @@
  * groups do. The rule is the same for every resource. See docs/design/node.md, "Slow nodes".
  */
 import * as z from 'zod';
-import type { NodeId } from '../../../raft/index.js';
-import { type Delay, type DelaySample, RESOURCES, type Resource } from './delay-meter.js';
+import type { NodeId } from '../../../raft/index.ts';
+import { type Delay, type DelaySample, RESOURCES, type Resource } from './delay-meter.ts';
 
 /** A sample is slow if it exceeds this multiple of a peer's delay, plus the margin. */
 const SLOW_FACTOR = 3;

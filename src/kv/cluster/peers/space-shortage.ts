@@ -2,9 +2,9 @@
  * Finds the replicas that this node should give up because its disk is too full to keep them up to date. It only
  * reports them. The controller removes one from its group if the other members can do without it.
  */
-import type { GroupId, Replica, ReplicaHost, ReplicaId } from '../../../raft/index.js';
-import { CONTROLLER_GROUP, groupOf, type UnfitReplica } from '../../../shardctrl/index.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
+import type { GroupId, Replica, ReplicaHost, ReplicaId } from '../../../raft/index.ts';
+import { CONTROLLER_GROUP, groupOf, type UnfitReplica } from '../../../shardctrl/index.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
 
 /** A shortage must last this long before replicas are reported, so that compaction can free space first. */
 const SHORT_FOR_MS = 3_000;

@@ -3,9 +3,9 @@
  * data on disk, so each is leased: it is released unless it is read or renewed. A reader that loses one starts over.
  */
 
-import type { Clock, GroupId, Replica, ReplicaHost, Timer } from '../../../raft/index.js';
-import type { KvStateMachine } from '../../storage/store/index.js';
-import { kvMachineOf, readState } from './state-access.js';
+import type { Clock, GroupId, Replica, ReplicaHost, Timer } from '../../../raft/index.ts';
+import type { KvStateMachine } from '../../storage/store/index.ts';
+import { kvMachineOf, readState } from './state-access.ts';
 
 const LEASE_MS = 30_000;
 

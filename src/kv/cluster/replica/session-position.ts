@@ -1,11 +1,11 @@
 /** Relates the state of a local replica to session tokens. See "Session reads" in docs/design/routing.md. */
 
-import type { Replica } from '../../../raft/index.js';
-import type { LogPosition } from '../../../shardctrl/index.js';
-import { SessionVector } from '../../api/data/session-token.js';
-import { MAX_STALENESS_MS } from '../../api/limits/cluster-limits.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
-import { kvMachineOf } from './state-access.js';
+import type { Replica } from '../../../raft/index.ts';
+import type { LogPosition } from '../../../shardctrl/index.ts';
+import { SessionVector } from '../../api/data/session-token.ts';
+import { MAX_STALENESS_MS } from '../../api/limits/cluster-limits.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
+import { kvMachineOf } from './state-access.ts';
 
 /** True if the replica can serve a session read without its leader. A null `index` stands for any other read. */
 export function hasReached(replica: Replica, index: number | null): boolean {

@@ -1,11 +1,11 @@
 /** Sends idempotent requests to the leader of a shard, whether that is this node or a peer. */
-import type { GroupId } from '../../../raft/index.js';
-import { ShardUnavailable, type SlotResponse } from '../../../shardctrl/index.js';
-import type { Span } from '../../api/telemetry/tracing.js';
-import { callLeader, type LeaderCallOptions, type LeaderMethod } from '../map/leader-call.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
-import { Deadline } from '../rpc/deadline.js';
-import { shardMethods } from './shard-methods.js';
+import type { GroupId } from '../../../raft/index.ts';
+import { ShardUnavailable, type SlotResponse } from '../../../shardctrl/index.ts';
+import type { Span } from '../../api/telemetry/tracing.ts';
+import { callLeader, type LeaderCallOptions, type LeaderMethod } from '../map/leader-call.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
+import { Deadline } from '../rpc/deadline.ts';
+import { shardMethods } from './shard-methods.ts';
 
 const RETRY_DELAY_MS = 25;
 const PAGE_ATTEMPT_MS = 1_000;

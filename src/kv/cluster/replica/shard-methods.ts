@@ -7,10 +7,10 @@ import {
   type SlotCommand,
   type SlotRanges,
   type SlotResponse,
-} from '../../../shardctrl/index.js';
-import { COMMAND_HEAD_BYTES } from '../../storage/store/index.js';
-import { defineLeaderMethod } from '../map/leader-call.js';
-import { defineMethod, Method, type RequestOf } from '../rpc/typed-rpc.js';
+} from '../../../shardctrl/index.ts';
+import { COMMAND_HEAD_BYTES } from '../../storage/store/index.ts';
+import { defineLeaderMethod } from '../map/leader-call.ts';
+import { defineMethod, Method, type RequestOf } from '../rpc/typed-rpc.ts';
 
 const slot = z
   .number()

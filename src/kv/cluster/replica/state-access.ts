@@ -1,7 +1,7 @@
 /** Access to a shard replica's state machine, which a snapshot, removal or corruption can invalidate at any time. */
-import { isUnreadable, type ReadWaiter, type Replica, type ReplicaHost } from '../../../raft/index.js';
-import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
-import type { KvStateMachine } from '../../storage/store/index.js';
+import { isUnreadable, type ReadWaiter, type Replica, type ReplicaHost } from '../../../raft/index.ts';
+import { CONTROLLER_GROUP } from '../../../shardctrl/index.ts';
+import type { KvStateMachine } from '../../storage/store/index.ts';
 
 /** Returns the state machine of a shard replica. Installing a snapshot replaces it; see `readState`. */
 export const kvMachineOf = (replica: Replica): KvStateMachine => replica.machine as KvStateMachine;

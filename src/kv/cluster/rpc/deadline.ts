@@ -1,6 +1,6 @@
 /** Time limits of requests. All steps of a request share one `Deadline`, so together they stay within its timeout. */
-import type { Clock, Timer } from '../../../raft/index.js';
-import { delay } from './waiting.js';
+import type { Clock, Timer } from '../../../raft/index.ts';
+import { delay } from './waiting.ts';
 
 /**
  * Writes that may be older than this are dropped. After a host suspend or process pause, the client may have retried

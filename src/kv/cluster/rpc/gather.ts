@@ -1,7 +1,7 @@
 /** Sends one request to several nodes and collects their responses. */
-import type { NodeId } from '../../../raft/index.js';
-import type { Rpc } from './rpc.js';
-import type { RpcMethod } from './typed-rpc.js';
+import type { NodeId } from '../../../raft/index.ts';
+import type { Rpc } from './rpc.ts';
+import type { RpcMethod } from './typed-rpc.ts';
 
 /** Each member keeps the order in which the nodes were given. */
 interface Gathered<Response> {

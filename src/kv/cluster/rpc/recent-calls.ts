@@ -5,7 +5,7 @@
  * A caller numbers its calls in ascending order. A call without a record has therefore never arrived if its number is
  * above all that were forgotten. Otherwise it may have run, and gets an error.
  */
-import type { NodeId } from '../../../raft/index.js';
+import type { NodeId } from '../../../raft/index.ts';
 
 /** A caller has two generations of records. The older one is dropped when the newer one reaches this age or size. */
 const GENERATION_MS = 3_000;

@@ -8,11 +8,11 @@
  *     if (result.kind === 'reply') return result.value;
  *   } while (await retry.again());
  */
-import type { Clock, NodeId } from '../../../raft/index.js';
-import type { Span } from '../../api/telemetry/tracing.js';
-import type { Deadline } from './deadline.js';
-import { ERROR_BACKOFF_MS, type Rpc, type RpcResult } from './rpc.js';
-import type { RpcMethod } from './typed-rpc.js';
+import type { Clock, NodeId } from '../../../raft/index.ts';
+import type { Span } from '../../api/telemetry/tracing.ts';
+import type { Deadline } from './deadline.ts';
+import { ERROR_BACKOFF_MS, type Rpc, type RpcResult } from './rpc.ts';
+import type { RpcMethod } from './typed-rpc.ts';
 
 /** A growing delay is this share of the time spent so far, so it lengthens a call by at most that share. */
 const DELAY_SHARE = 0.1;

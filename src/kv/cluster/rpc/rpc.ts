@@ -11,12 +11,12 @@
  * A call that is stuck on a broken link is resent through the relay, as the body of a `Resend` request.
  */
 import * as z from 'zod';
-import { Channel, type Clock, type NodeId, type Random, type Timer, type Transport } from '../../../raft/index.js';
-import type { Span, Tracer } from '../../api/telemetry/tracing.js';
-import { RecentCalls, type Reply } from './recent-calls.js';
-import { unwrapRequest, wrapRequest } from './traced-call.js';
-import { Method, pack, type RpcMethod, unpack } from './typed-rpc.js';
-import { withTimeout } from './waiting.js';
+import { Channel, type Clock, type NodeId, type Random, type Timer, type Transport } from '../../../raft/index.ts';
+import type { Span, Tracer } from '../../api/telemetry/tracing.ts';
+import { RecentCalls, type Reply } from './recent-calls.ts';
+import { unwrapRequest, wrapRequest } from './traced-call.ts';
+import { Method, pack, type RpcMethod, unpack } from './typed-rpc.ts';
+import { withTimeout } from './waiting.ts';
 
 const VERSION = 1;
 const Kind = { Request: 0, Reply: 1, Error: 2 } as const;

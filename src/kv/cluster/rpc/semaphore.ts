@@ -2,7 +2,7 @@
  * Limits concurrency. Without a limit, overload slows all tasks equally until every one times out and is retried; with
  * one, the tasks that start still finish. Clients take turns, and each one's tasks start in order.
  */
-import type { Deadline } from './deadline.js';
+import type { Deadline } from './deadline.ts';
 
 /** Offers a permit to a waiting task. Returns false if the task's deadline has expired. */
 type Waiter = () => boolean;

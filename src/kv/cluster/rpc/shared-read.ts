@@ -1,6 +1,6 @@
 /** Lets concurrent callers share one expensive read, so that its load does not grow with the number of clients. */
-import type { Clock } from '../../../raft/index.js';
-import { delay } from './waiting.js';
+import type { Clock } from '../../../raft/index.ts';
+import { delay } from './waiting.ts';
 
 /**
  * Returns a function that resolves to the result of a `read` that began after the call.

@@ -3,9 +3,9 @@
  * relays need no support for it. The reply is that of the inner method.
  */
 import * as z from 'zod';
-import type { NodeId } from '../../../raft/index.js';
-import type { Span, Tracer } from '../../api/telemetry/tracing.js';
-import { Method, pack, unpack } from './typed-rpc.js';
+import type { NodeId } from '../../../raft/index.ts';
+import type { Span, Tracer } from '../../api/telemetry/tracing.ts';
+import { Method, pack, unpack } from './typed-rpc.ts';
 
 const NAMES = new Map<number, string>(Object.entries(Method).map(([name, id]) => [id, name]));
 

@@ -1,5 +1,5 @@
 /** Promise wrappers for Raft proposals and timers. Hot paths use the callback interfaces instead. */
-import type { Clock, Replica } from '../../../raft/index.js';
+import type { Clock, Replica } from '../../../raft/index.ts';
 
 export type ProposalOutcome =
   | { readonly kind: 'applied'; readonly result: unknown; readonly index: number }

@@ -1,7 +1,7 @@
 /** Background work on expiring keys and idempotency records. */
-import type { ExpireCommand } from '../../storage/store/index.js';
-import type { Throttle } from '../throttle/throttle.js';
-import type { MaintenanceTask } from './shard-maintenance.js';
+import type { ExpireCommand } from '../../storage/store/index.ts';
+import type { Throttle } from '../throttle/throttle.ts';
+import type { MaintenanceTask } from './shard-maintenance.ts';
 
 /** Small, because other requests wait while a command is applied. */
 const RECORDS_PER_COMMAND = 128;

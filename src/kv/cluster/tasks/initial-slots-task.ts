@@ -1,9 +1,9 @@
 /** Makes each shard of a new cluster claim its slots from the first map. Later shards get theirs by migration. */
-import type { GroupId } from '../../../raft/index.js';
-import { intersectSlots, isRecovering, type SlotRanges, SlotState } from '../../../shardctrl/index.js';
-import type { ControllerClient } from '../map/controller-client.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
-import type { LedShard, MaintenanceTask } from './shard-maintenance.js';
+import type { GroupId } from '../../../raft/index.ts';
+import { intersectSlots, isRecovering, type SlotRanges, SlotState } from '../../../shardctrl/index.ts';
+import type { ControllerClient } from '../map/controller-client.ts';
+import type { ShardMapCache } from '../map/shard-map-cache.ts';
+import type { LedShard, MaintenanceTask } from './shard-maintenance.ts';
 
 const FIRST_EPOCH = 1;
 const MAP_TIMEOUT_MS = 1_000;

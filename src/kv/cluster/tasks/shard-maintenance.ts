@@ -2,12 +2,12 @@
  * Runs background tasks, such as expiry, on each shard that this node leads. Tasks only find work and
  * propose it; the state machine validates each command when it is applied.
  */
-import { type Clock, every, type GroupId, type Replica, type ReplicaHost, type Timer } from '../../../raft/index.js';
-import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
-import { encodeCommand, type KvCommand, type KvStateMachine } from '../../storage/store/index.js';
-import { kvMachineOf, readState } from '../replica/state-access.js';
-import { propose } from '../rpc/waiting.js';
-import type { ProposalClock } from '../time/proposal-clock.js';
+import { type Clock, every, type GroupId, type Replica, type ReplicaHost, type Timer } from '../../../raft/index.ts';
+import { CONTROLLER_GROUP } from '../../../shardctrl/index.ts';
+import { encodeCommand, type KvCommand, type KvStateMachine } from '../../storage/store/index.ts';
+import { kvMachineOf, readState } from '../replica/state-access.ts';
+import { propose } from '../rpc/waiting.ts';
+import type { ProposalClock } from '../time/proposal-clock.ts';
 
 const TICK_MS = 100;
 

@@ -1,5 +1,5 @@
 /** Estimates the clients' p99 at rest from intervals without background work. */
-import { LatencyHistogram } from './latency-histogram.js';
+import { LatencyHistogram } from './latency-histogram.ts';
 
 /** The number of ticks without background work that one probe yields. */
 const TICKS_PER_SAMPLE = 3;

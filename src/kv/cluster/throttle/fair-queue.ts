@@ -1,5 +1,5 @@
 /** Orders waiting work by start-time fair queueing (Goyal et al., 1996) among kinds, then by arrival. */
-import type { Priority, WorkKind } from './work.js';
+import type { Priority, WorkKind } from './work.ts';
 
 /** Larger work is paid for in several turns, so that it does not hold up the rest. */
 export const MAX_TURN_COST = 256 * 1024;

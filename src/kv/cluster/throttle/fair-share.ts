@@ -3,9 +3,9 @@
  * proportion to how long the step took. A step takes longer if any event loop, disk or link that it needs is busy, so
  * the guarantee is small on a loaded machine and large on a fast one.
  */
-import type { Clock } from '../../../raft/index.js';
-import { DEFAULT_LATENCY_MS } from '../../api/limits/cluster-limits.js';
-import type { WorkKind } from './work.js';
+import type { Clock } from '../../../raft/index.ts';
+import { DEFAULT_LATENCY_MS } from '../../api/limits/cluster-limits.ts';
+import type { WorkKind } from './work.ts';
 
 /** The share of the clients, in the unit of the kinds' shares. */
 const CLIENT_SHARE = 4;

@@ -3,7 +3,7 @@
  * (`DurationHistogram`) are up to 150 % apart, too coarse for the throttle and for a plan's latency report.
  */
 import * as z from 'zod';
-import type { LatencyView } from '../../api/index.js';
+import type { LatencyView } from '../../api/index.ts';
 
 const BUCKETS_PER_DOUBLING = 8;
 /** Shorter latencies count as this one. */

@@ -4,10 +4,10 @@
  * docs/design/throttle.md.
  */
 import * as z from 'zod';
-import { type Clock, every, type NodeId, type Timer } from '../../../raft/index.js';
-import type { MessageOf } from '../rpc/typed-rpc.js';
-import { Baseline } from './baseline.js';
-import { LatencyHistogram } from './latency-histogram.js';
+import { type Clock, every, type NodeId, type Timer } from '../../../raft/index.ts';
+import type { MessageOf } from '../rpc/typed-rpc.ts';
+import { Baseline } from './baseline.ts';
+import { LatencyHistogram } from './latency-histogram.ts';
 
 /** Ticks are numbered by the cluster's time, so they coincide on all nodes. */
 const TICK_MS = 250;

@@ -1,6 +1,6 @@
 /** Paces the compaction of an engine. */
-import type { ThrottledJob } from '../../../raft/index.js';
-import type { Throttle } from './throttle.js';
+import type { ThrottledJob } from '../../../raft/index.ts';
+import type { Throttle } from './throttle.ts';
 
 interface ReclaimPaceOptions {
   readonly throttle: Throttle;

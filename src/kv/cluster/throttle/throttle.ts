@@ -1,9 +1,9 @@
 /** Paces all background work of a node at the rate that `RateController` sets. See docs/design/throttle.md. */
-import type { Clock, GroupId, SnapshotThrottle, ThrottledJob, Timer, Work } from '../../../raft/index.js';
-import { FairQueue, MAX_TURN_COST, type Waiter } from './fair-queue.js';
-import { FairShare, targetFactor } from './fair-share.js';
-import type { RateController } from './rate-controller.js';
-import { costOf, type Priority, stepOf, WORK_KINDS, type WorkKind } from './work.js';
+import type { Clock, GroupId, SnapshotThrottle, ThrottledJob, Timer, Work } from '../../../raft/index.ts';
+import { FairQueue, MAX_TURN_COST, type Waiter } from './fair-queue.ts';
+import { FairShare, targetFactor } from './fair-share.ts';
+import type { RateController } from './rate-controller.ts';
+import { costOf, type Priority, stepOf, WORK_KINDS, type WorkKind } from './work.ts';
 
 /** Work may catch up on this much unused time, because timers fire late. More would allow bursts. */
 const CREDIT_MS = 5;

@@ -1,7 +1,7 @@
 /** Decides which background work is exempt from the nodes' latency target. See docs/design/throttle.md. */
-import type { Clock, GroupId } from '../../../raft/index.js';
-import type { PlanWork } from '../../../shardctrl/index.js';
-import type { Priority, WorkKind } from './work.js';
+import type { Clock, GroupId } from '../../../raft/index.ts';
+import type { PlanWork } from '../../../shardctrl/index.ts';
+import type { Priority, WorkKind } from './work.ts';
 
 const REFRESH_MS = 500;
 /** An older response may describe a plan that has ended, and must not speed up the work of the next one. */

@@ -1,5 +1,5 @@
 /** The kinds of background work and their cost. The unit of cost is one byte copied between shards. */
-import type { Work } from '../../../raft/index.js';
+import type { Work } from '../../../raft/index.ts';
 
 /** Handling a row takes about as long as handling this many bytes. */
 const ROW_COST = 1_024;

@@ -7,8 +7,8 @@
  * is confirmed. Before that, after a start or a possible suspend, the copy is only an estimate.
  */
 import * as z from 'zod';
-import { type Clock, type NodeId, wallClockOffsetMs } from '../../../raft/index.js';
-import { MAX_DRIFT, WriteDeadlines } from './write-deadlines.js';
+import { type Clock, type NodeId, wallClockOffsetMs } from '../../../raft/index.ts';
+import { MAX_DRIFT, WriteDeadlines } from './write-deadlines.ts';
 
 const SAMPLE_TTL_MS = 10_000;
 /** Samples with a longer round trip are too imprecise. */

@@ -3,9 +3,9 @@
  * the group's replicated clock. While the cluster time is not synced, they continue from that clock at the pace of the
  * monotonic clock, so that an unconfirmed estimate cannot expire keys.
  */
-import type { NodeId } from '../../../raft/index.js';
-import { hasExpiryTime, hasIdempotencyKey, hasTtl, MAX_TIMESTAMP_LAG_MS } from '../../storage/store/index.js';
-import type { ClusterClock } from './cluster-clock.js';
+import type { NodeId } from '../../../raft/index.ts';
+import { hasExpiryTime, hasIdempotencyKey, hasTtl, MAX_TIMESTAMP_LAG_MS } from '../../storage/store/index.ts';
+import type { ClusterClock } from './cluster-clock.ts';
 
 /** A leader calls `next` ten times a second, so after a longer gap another node may have led the group meanwhile. */
 const MAX_GAP_MS = 1_000;

@@ -6,7 +6,7 @@
  * deadline on the receiver's copy, as far as that is certain to have advanced. An error then makes the receiver reject
  * a write too early, which the sender corrects and retries, and never accept a write that has timed out.
  */
-import type { NodeId } from '../../../raft/index.js';
+import type { NodeId } from '../../../raft/index.ts';
 
 /** How far apart two synced copies can be, and so how far a correction moves one. */
 const CLOCK_ERROR_MS = 250;

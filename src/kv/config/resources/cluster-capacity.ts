@@ -3,9 +3,9 @@
  * heartbeats instead of the controller's log, and commands are checked before they are proposed.
  */
 import * as z from 'zod';
-import type { NodeId } from '../../../raft/index.js';
-import type { Capacity, ShardMap } from '../../../shardctrl/index.js';
-import { Budget, resourcesSchema } from './budget.js';
+import type { NodeId } from '../../../raft/index.ts';
+import type { Capacity, ShardMap } from '../../../shardctrl/index.ts';
+import { Budget, resourcesSchema } from './budget.ts';
 
 /** Part of a heartbeat. */
 export const capacityReportSchema = z.object({

@@ -1,7 +1,7 @@
 /** Reads the limits of this process, and its use of them, from the operating system. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
-import type { Resources } from './budget.js';
+import type { Resources } from './budget.ts';
 
 /** Assumed without /proc. Node.js raises the soft limit at startup, on macOS to at least this value. */
 const OPEN_FILES_DEFAULT = 10_240;

@@ -1,8 +1,8 @@
 /** Stops a node at startup, with the limit to raise, if its replicas cannot fit. */
-import type { NodeConfig } from '../config.js';
-import { replicasOf } from '../config-schema.js';
-import { type Budget, ENGINE_FILES } from './budget.js';
-import { countOpenFiles } from './process-limits.js';
+import type { NodeConfig } from '../config.ts';
+import { replicasOf } from '../config-schema.ts';
+import { type Budget, ENGINE_FILES } from './budget.ts';
+import { countOpenFiles } from './process-limits.ts';
 
 /** Used briefly while an engine recovers. */
 const RECOVERY_FILES = 16;

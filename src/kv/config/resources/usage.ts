@@ -1,7 +1,7 @@
 /** Tracks how much of its budget a node's replicas take, and leaves the rest to client connections. */
-import type { EventSink, NodeId, ReplicaHost } from '../../../raft/index.js';
-import { hostedReplicas, type ShardMap } from '../../../shardctrl/index.js';
-import type { Budget } from './budget.js';
+import type { EventSink, NodeId, ReplicaHost } from '../../../raft/index.ts';
+import { hostedReplicas, type ShardMap } from '../../../shardctrl/index.ts';
+import type { Budget } from './budget.ts';
 
 interface UsageOptions {
   readonly self: NodeId;

@@ -9,12 +9,12 @@ import { createPrivateKey, randomBytes, X509Certificate } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
 import { isIPv6, SocketAddress } from 'node:net';
 import { join } from 'node:path';
-import { alternativeNames, isIssuedBy, NODE_NAME_SUFFIX, namesNode, parseCertificates } from '../../../raft/index.js';
-import { CERTIFICATE_DAYS, DAY_MS } from '../../api/auth/certificate-days.js';
-import { formatToken, TOKEN_BYTES } from '../../api/auth/token.js';
-import { readTokenFile, writeSecretFile } from '../secret-file.js';
-import { checkCredentials, readPemFiles } from './credentials.js';
-import { issueAuthority, issueCertificate, type KeyPair } from './issue.js';
+import { alternativeNames, isIssuedBy, NODE_NAME_SUFFIX, namesNode, parseCertificates } from '../../../raft/index.ts';
+import { CERTIFICATE_DAYS, DAY_MS } from '../../api/auth/certificate-days.ts';
+import { formatToken, TOKEN_BYTES } from '../../api/auth/token.ts';
+import { readTokenFile, writeSecretFile } from '../secret-file.ts';
+import { checkCredentials, readPemFiles } from './credentials.ts';
+import { issueAuthority, issueCertificate, type KeyPair } from './issue.ts';
 
 const PUBLIC_MODE = 0o644;
 const DEFAULT_HOSTS = ['{id}', 'localhost', '127.0.0.1', '::1', `{id}${NODE_NAME_SUFFIX}`];

@@ -4,9 +4,9 @@
  * It polls the contents: file notifications miss Kubernetes' symlink swaps and changes on network file systems.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { Clock, EventSink, Timer } from '../../../raft/index.js';
-import type { TlsFiles } from '../config.js';
-import { type Credentials, checkCredentials, type PemFiles, readPemFiles } from './credentials.js';
+import type { Clock, EventSink, Timer } from '../../../raft/index.ts';
+import type { TlsFiles } from '../config.ts';
+import { type Credentials, checkCredentials, type PemFiles, readPemFiles } from './credentials.ts';
 
 const POLL_MS = 1_000;
 

@@ -8,8 +8,8 @@ import {
   parseCertificates,
   type TransportTls,
   trustedUntilMs,
-} from '../../../raft/index.js';
-import type { TlsFiles } from '../config.js';
+} from '../../../raft/index.ts';
+import type { TlsFiles } from '../config.ts';
 
 /** Extended key usages (RFC 5280 section 4.2.1.12). */
 export const KEY_USAGES = { serverAuth: '1.3.6.1.5.5.7.3.1', clientAuth: '1.3.6.1.5.5.7.3.2' } as const;

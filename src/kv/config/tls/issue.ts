@@ -3,7 +3,7 @@ import 'reflect-metadata';
 import { createPrivateKey, KeyObject, randomBytes, subtle } from 'node:crypto';
 import { isIP } from 'node:net';
 import * as x509 from '@peculiar/x509';
-import { KEY_USAGES } from './credentials.js';
+import { KEY_USAGES } from './credentials.ts';
 
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
 /** Makes a new certificate valid on hosts whose clocks are behind. */

@@ -4,8 +4,8 @@
  */
 import { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
-import { isWildcard, parseAddress } from '../../../raft/transport/address.js';
-import type { NodeConfig } from '../config.js';
+import { isWildcard, parseAddress } from '../../../raft/transport/address.ts';
+import type { NodeConfig } from '../config.ts';
 
 const hostOf = (address: string): string => parseAddress(address)!.host;
 

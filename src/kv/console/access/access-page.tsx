@@ -1,14 +1,14 @@
 /** Lists the roles and tokens, and lets an admin change them. */
 import { useState } from 'preact/hooks';
-import type { NewTokenView } from '../../client/index.js';
-import { useQuery } from '../lib/query.js';
-import { useSession } from '../lib/session.js';
-import { Button } from '../ui/controls.js';
-import { Page } from '../ui/layout.js';
-import { Loaded, Notice } from '../ui/states.js';
-import { Roles } from './roles.js';
-import { Secret } from './secret.js';
-import { Tokens } from './tokens.js';
+import type { NewTokenView } from '../../client/index.ts';
+import { useQuery } from '../lib/query.ts';
+import { useSession } from '../lib/session.ts';
+import { Button } from '../ui/controls.tsx';
+import { Page } from '../ui/layout.tsx';
+import { Loaded, Notice } from '../ui/states.tsx';
+import { Roles } from './roles.tsx';
+import { Secret } from './secret.tsx';
+import { Tokens } from './tokens.tsx';
 
 export function AccessPage() {
   const { client, auth_enabled } = useSession();

@@ -1,11 +1,11 @@
 /** The dialog that creates a role, or replaces its grants and limits. */
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import type { RoleView } from '../../client/index.js';
-import { useSession } from '../lib/session.js';
-import { Button, Field, Select } from '../ui/controls.js';
-import { ConfirmButton } from '../ui/dialog.js';
-import { formOf, grantsOf, limitsOf, type RoleForm } from './role-form.js';
+import type { RoleView } from '../../client/index.ts';
+import { useSession } from '../lib/session.ts';
+import { Button, Field, Select } from '../ui/controls.tsx';
+import { ConfirmButton } from '../ui/dialog.tsx';
+import { formOf, grantsOf, limitsOf, type RoleForm } from './role-form.ts';
 
 const NEW_GRANT = { prefix: '', access: 'read' } as const;
 const NEW_ROLE = formOf({ name: '', grants: [NEW_GRANT] });

@@ -1,6 +1,6 @@
 /** Converts between a role and the texts of its form. */
-import type { Grant, Limits, RoleView } from '../../client/index.js';
-import { decodeUtf8, keyText, parseKey } from '../lib/key-text.js';
+import type { Grant, Limits, RoleView } from '../../client/index.ts';
+import { decodeUtf8, keyText, parseKey } from '../lib/key-text.ts';
 
 const MIB = 1024 * 1024;
 

@@ -1,14 +1,14 @@
 /** The table of roles. */
-import type { RoleView, TokenView } from '../../client/index.js';
-import { byteText, countText, plural } from '../lib/format.js';
-import { nameText } from '../lib/key-text.js';
-import { useSession } from '../lib/session.js';
-import { ConfirmButton } from '../ui/dialog.js';
-import { Card } from '../ui/layout.js';
-import { Notice } from '../ui/states.js';
-import { numeric, Table } from '../ui/table.js';
-import { RoleEditor } from './role-editor.js';
-import { prefixText } from './role-form.js';
+import type { RoleView, TokenView } from '../../client/index.ts';
+import { byteText, countText, plural } from '../lib/format.ts';
+import { nameText } from '../lib/key-text.ts';
+import { useSession } from '../lib/session.ts';
+import { ConfirmButton } from '../ui/dialog.tsx';
+import { Card } from '../ui/layout.tsx';
+import { Notice } from '../ui/states.tsx';
+import { numeric, Table } from '../ui/table.tsx';
+import { RoleEditor } from './role-editor.tsx';
+import { prefixText } from './role-form.ts';
 
 export interface AccessProps {
   roles: readonly RoleView[];

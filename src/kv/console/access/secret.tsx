@@ -1,10 +1,10 @@
 /** Shows the secret of a new token. It exists only in this component's props, and is gone when the page is left. */
 import { useEffect, useRef, useState } from 'preact/hooks';
-import type { NewTokenView } from '../../client/index.js';
-import { nameText } from '../lib/key-text.js';
-import { Button } from '../ui/controls.js';
-import { Card } from '../ui/layout.js';
-import { Notice } from '../ui/states.js';
+import type { NewTokenView } from '../../client/index.ts';
+import { nameText } from '../lib/key-text.ts';
+import { Button } from '../ui/controls.tsx';
+import { Card } from '../ui/layout.tsx';
+import { Notice } from '../ui/states.tsx';
 
 export function Secret({ token, onDone }: { token: NewTokenView; onDone(): void }) {
   const input = useRef<HTMLInputElement>(null);

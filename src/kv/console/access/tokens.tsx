@@ -1,15 +1,15 @@
 /** The table of tokens, and the dialogs that create and revoke one. */
 import { useState } from 'preact/hooks';
-import type { NewTokenView, TokenView } from '../../client/index.js';
-import { nameText } from '../lib/key-text.js';
-import { useSession } from '../lib/session.js';
-import { Field } from '../ui/controls.js';
-import { ConfirmButton } from '../ui/dialog.js';
-import { Badge, Time } from '../ui/indicators.js';
-import { Card } from '../ui/layout.js';
-import { Empty, Notice } from '../ui/states.js';
-import { Table } from '../ui/table.js';
-import type { AccessProps } from './roles.js';
+import type { NewTokenView, TokenView } from '../../client/index.ts';
+import { nameText } from '../lib/key-text.ts';
+import { useSession } from '../lib/session.ts';
+import { Field } from '../ui/controls.tsx';
+import { ConfirmButton } from '../ui/dialog.tsx';
+import { Badge, Time } from '../ui/indicators.tsx';
+import { Card } from '../ui/layout.tsx';
+import { Empty, Notice } from '../ui/states.tsx';
+import { Table } from '../ui/table.tsx';
+import type { AccessProps } from './roles.tsx';
 
 type TokensProps = AccessProps & { onCreated(token: NewTokenView): void };
 

@@ -1,9 +1,9 @@
 /** How full a node's disk is. */
-import type { StatsView } from '../../client/index.js';
-import { byteText } from '../lib/format.js';
-import { type Query, useQuery } from '../lib/query.js';
-import { useSession } from '../lib/session.js';
-import { Bar } from '../ui/indicators.js';
+import type { StatsView } from '../../client/index.ts';
+import { byteText } from '../lib/format.ts';
+import { type Query, useQuery } from '../lib/query.ts';
+import { useSession } from '../lib/session.ts';
+import { Bar } from '../ui/indicators.tsx';
 
 const WARNING_SHARE = 0.85;
 

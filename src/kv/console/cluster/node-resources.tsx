@@ -1,14 +1,14 @@
 /** The table of each node's version, CPU, memory, disk latency and clock offset. */
 import type { ComponentChildren } from 'preact';
-import type { NodeStats } from '../../api/admin/monitoring.js';
-import { type Concern, concernsOf, mixedVersions } from '../../api/telemetry/node-concerns.js';
-import type { NodeView, StatsView } from '../../client/index.js';
-import { byteText, durationText, percentText, sentence, UNKNOWN } from '../lib/format.js';
-import { useCluster } from '../lib/session.js';
-import { Icon } from '../ui/icon.js';
-import { NodeLink } from '../ui/indicators.js';
-import { Notice } from '../ui/states.js';
-import { type Column, Table } from '../ui/table.js';
+import type { NodeStats } from '../../api/admin/monitoring.ts';
+import { type Concern, concernsOf, mixedVersions } from '../../api/telemetry/node-concerns.ts';
+import type { NodeView, StatsView } from '../../client/index.ts';
+import { byteText, durationText, percentText, sentence, UNKNOWN } from '../lib/format.ts';
+import { useCluster } from '../lib/session.ts';
+import { Icon } from '../ui/icon.tsx';
+import { NodeLink } from '../ui/indicators.tsx';
+import { Notice } from '../ui/states.tsx';
+import { type Column, Table } from '../ui/table.tsx';
 
 const LIMITS = { setting: 'memory setting', container: 'container limit', host: 'on the host' };
 

@@ -1,17 +1,17 @@
 /** The table of nodes, and the details of the selected one. */
 import { useEffect } from 'preact/hooks';
-import type { NodeView } from '../../client/index.js';
-import type { Params } from '../lib/route.js';
-import { useCluster, useSession } from '../lib/session.js';
-import { ConfirmButton } from '../ui/dialog.js';
-import { Badge, NodeLink, Time } from '../ui/indicators.js';
-import { Card, Facts, Page } from '../ui/layout.js';
-import { Empty, Loaded, Notice } from '../ui/states.js';
-import { numeric, Table } from '../ui/table.js';
-import { DiskUse, useStats } from './disk-use.js';
-import { NodeResources } from './node-resources.js';
-import type { Shard } from './replica.js';
-import { ShardTable } from './shards-page.js';
+import type { NodeView } from '../../client/index.ts';
+import type { Params } from '../lib/route.ts';
+import { useCluster, useSession } from '../lib/session.ts';
+import { ConfirmButton } from '../ui/dialog.tsx';
+import { Badge, NodeLink, Time } from '../ui/indicators.tsx';
+import { Card, Facts, Page } from '../ui/layout.tsx';
+import { Empty, Loaded, Notice } from '../ui/states.tsx';
+import { numeric, Table } from '../ui/table.tsx';
+import { DiskUse, useStats } from './disk-use.tsx';
+import { NodeResources } from './node-resources.tsx';
+import type { Shard } from './replica.tsx';
+import { ShardTable } from './shards-page.tsx';
 
 const MAX_SHORT_ROWS = 7;
 

@@ -1,8 +1,8 @@
 /** One replica as a chip with its role, state and lag. */
-import type { ClusterView } from '../../client/index.js';
-import { countText, rateText } from '../lib/format.js';
-import { Icon } from '../ui/icon.js';
-import { toneOf } from '../ui/indicators.js';
+import type { ClusterView } from '../../client/index.ts';
+import { countText, rateText } from '../lib/format.ts';
+import { Icon } from '../ui/icon.tsx';
+import { toneOf } from '../ui/indicators.tsx';
 
 export type Shard = ClusterView['shards'][number];
 type Member = Shard['members'][number];

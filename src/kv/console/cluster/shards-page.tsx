@@ -1,13 +1,13 @@
 /** The table of shards, with leadership transfer. */
 import { useState } from 'preact/hooks';
-import { byteText, rateText } from '../lib/format.js';
-import { useCluster, useSession } from '../lib/session.js';
-import { Select } from '../ui/controls.js';
-import { ConfirmButton } from '../ui/dialog.js';
-import { Badge, ShardName } from '../ui/indicators.js';
-import { Page } from '../ui/layout.js';
-import { type Column, numeric, Table } from '../ui/table.js';
-import { Replica, type Shard } from './replica.js';
+import { byteText, rateText } from '../lib/format.ts';
+import { useCluster, useSession } from '../lib/session.ts';
+import { Select } from '../ui/controls.tsx';
+import { ConfirmButton } from '../ui/dialog.tsx';
+import { Badge, ShardName } from '../ui/indicators.tsx';
+import { Page } from '../ui/layout.tsx';
+import { type Column, numeric, Table } from '../ui/table.tsx';
+import { Replica, type Shard } from './replica.tsx';
 
 const COLUMNS: readonly Column<Shard>[] = [
   { title: 'Shard', cell: ({ id }) => <ShardName id={id} /> },

@@ -1,7 +1,7 @@
 /** The snapshots that leaders are sending, with their progress. */
-import { byteText, durationText } from '../lib/format.js';
-import { useCluster } from '../lib/session.js';
-import { Notice } from '../ui/states.js';
+import { byteText, durationText } from '../lib/format.ts';
+import { useCluster } from '../lib/session.ts';
+import { Notice } from '../ui/states.tsx';
 
 export function SnapshotTransfers() {
   const transfers = useCluster().cluster.snapshot_transfers;

@@ -1,8 +1,8 @@
 /** Shows a collection of the Redis protocol. */
-import { byteText, countText } from '../lib/format.js';
-import { keyText } from '../lib/key-text.js';
-import { Table } from '../ui/table.js';
-import { COLLECTION_TEXTS, type CollectionRows } from './value-formats.js';
+import { byteText, countText } from '../lib/format.ts';
+import { keyText } from '../lib/key-text.ts';
+import { Table } from '../ui/table.tsx';
+import { COLLECTION_TEXTS, type CollectionRows } from './value-formats.ts';
 
 const MAX_CELL_BYTES = 1_024;
 

@@ -1,6 +1,6 @@
 /** Shows when a key expires. */
-import { Time } from '../ui/indicators.js';
-import type { StoredKey } from './live-key.js';
+import { Time } from '../ui/indicators.tsx';
+import type { StoredKey } from './live-key.ts';
 
 export function Expiry({ stored: { lease, expiresAtMs } }: { stored: StoredKey }) {
   if (lease !== undefined) return 'with its lease';

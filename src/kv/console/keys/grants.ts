@@ -1,5 +1,5 @@
 /** Tells what a token may do with keys, so that the console offers nothing else. The nodes enforce it. */
-import type { Access, Grant } from '../../api/auth/access.js';
+import type { Access, Grant } from '../../api/auth/access.ts';
 
 const prefixOf = ({ prefix, prefix_encoding }: Grant): Buffer => Buffer.from(prefix, prefix_encoding);
 const startsWith = (bytes: Buffer, prefix: Buffer): boolean => prefix.every((byte, i) => bytes[i] === byte);

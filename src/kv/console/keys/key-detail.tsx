@@ -1,18 +1,18 @@
 /** One key: its metadata and live value, with editing and deletion. */
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import { byteText, countText } from '../lib/format.js';
-import { parseKey } from '../lib/key-text.js';
-import { useSession } from '../lib/session.js';
-import { ConfirmButton } from '../ui/dialog.js';
-import { ShardName } from '../ui/indicators.js';
-import { Card, Facts } from '../ui/layout.js';
-import { Empty, Loaded } from '../ui/states.js';
-import { Expiry } from './expiry.js';
-import { allows } from './grants.js';
-import { KeyEditor } from './key-editor.js';
-import { type StoredKey, useLiveKey } from './live-key.js';
-import { ValueView } from './value-view.js';
+import { slotOfKey } from '../../../shardctrl/model/slots.ts';
+import { byteText, countText } from '../lib/format.ts';
+import { parseKey } from '../lib/key-text.ts';
+import { useSession } from '../lib/session.ts';
+import { ConfirmButton } from '../ui/dialog.tsx';
+import { ShardName } from '../ui/indicators.tsx';
+import { Card, Facts } from '../ui/layout.tsx';
+import { Empty, Loaded } from '../ui/states.tsx';
+import { Expiry } from './expiry.tsx';
+import { allows } from './grants.ts';
+import { KeyEditor } from './key-editor.tsx';
+import { type StoredKey, useLiveKey } from './live-key.ts';
+import { ValueView } from './value-view.tsx';
 
 interface KeyDetailProps {
   name: string;

@@ -1,21 +1,21 @@
 /** Creates or edits a key. Every write is conditional, so it cannot overwrite a change that the user has not seen. */
 import { useMemo, useState } from 'preact/hooks';
-import { leaseTtlMs } from '../../api/data/leases.js';
-import { collectionTypeOf } from '../../api/format/collection-codec.js';
-import { formatDuration, parseDuration } from '../../api/text/duration.js';
-import { hasCode } from '../../client/errors.js';
-import type { PutOptions } from '../../client/index.js';
-import { parseKey } from '../lib/key-text.js';
-import { useSession } from '../lib/session.js';
-import { Button, Field, focus } from '../ui/controls.js';
-import { Notice } from '../ui/states.js';
-import { useWrite, WriteForm } from '../ui/write-form.js';
-import { CollectionTable } from './collection-table.js';
-import { Expiry } from './expiry.js';
-import type { StoredKey } from './live-key.js';
-import { ValueField } from './value-field.js';
-import { collectionOf, fromDraft, jsonError, toDraft } from './value-formats.js';
-import { ValueView } from './value-view.js';
+import { leaseTtlMs } from '../../api/data/leases.ts';
+import { collectionTypeOf } from '../../api/format/collection-codec.ts';
+import { formatDuration, parseDuration } from '../../api/text/duration.ts';
+import { hasCode } from '../../client/errors.ts';
+import type { PutOptions } from '../../client/index.ts';
+import { parseKey } from '../lib/key-text.ts';
+import { useSession } from '../lib/session.ts';
+import { Button, Field, focus } from '../ui/controls.tsx';
+import { Notice } from '../ui/states.tsx';
+import { useWrite, WriteForm } from '../ui/write-form.tsx';
+import { CollectionTable } from './collection-table.tsx';
+import { Expiry } from './expiry.tsx';
+import type { StoredKey } from './live-key.ts';
+import { ValueField } from './value-field.tsx';
+import { collectionOf, fromDraft, jsonError, toDraft } from './value-formats.ts';
+import { ValueView } from './value-view.tsx';
 
 interface KeyEditorProps {
   /** For a new key, the suggested start of its name. */

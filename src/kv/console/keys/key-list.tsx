@@ -1,16 +1,16 @@
 /** The keys and folders under a prefix. */
 
-import { collectionTypeOf } from '../../api/format/collection-codec.js';
-import { durationText } from '../lib/format.js';
-import { keyText, parseKey } from '../lib/key-text.js';
-import { useQuery } from '../lib/query.js';
-import { href, type Params } from '../lib/route.js';
-import { useSession } from '../lib/session.js';
-import { Icon } from '../ui/icon.js';
-import { Empty, Loaded } from '../ui/states.js';
-import { allows, grantedPrefixes } from './grants.js';
-import { type Entry, folderOf, listFolder } from './listing.js';
-import { COLLECTION_TEXTS } from './value-formats.js';
+import { collectionTypeOf } from '../../api/format/collection-codec.ts';
+import { durationText } from '../lib/format.ts';
+import { keyText, parseKey } from '../lib/key-text.ts';
+import { useQuery } from '../lib/query.ts';
+import { href, type Params } from '../lib/route.ts';
+import { useSession } from '../lib/session.ts';
+import { Icon } from '../ui/icon.tsx';
+import { Empty, Loaded } from '../ui/states.tsx';
+import { allows, grantedPrefixes } from './grants.ts';
+import { type Entry, folderOf, listFolder } from './listing.ts';
+import { COLLECTION_TEXTS } from './value-formats.ts';
 
 /** Polls, because a watch on a short prefix would send every write in the cluster to the browser. */
 export function KeyList({ params }: { params: Params }) {

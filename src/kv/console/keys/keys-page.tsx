@@ -1,17 +1,17 @@
 /** The key browser: a list of keys beside the selected one. */
 import { useEffect, useState } from 'preact/hooks';
-import { keyText, parseKey } from '../lib/key-text.js';
-import { href, navigate, type PageName, type Params } from '../lib/route.js';
-import { useSession } from '../lib/session.js';
-import { Button, Form } from '../ui/controls.js';
-import { Icon } from '../ui/icon.js';
-import { Card, Page } from '../ui/layout.js';
-import { Empty } from '../ui/states.js';
-import { KeyDetail } from './key-detail.js';
-import { KeyEditor } from './key-editor.js';
-import { KeyList } from './key-list.js';
-import { ListControls } from './list-controls.js';
-import { folderOf } from './listing.js';
+import { keyText, parseKey } from '../lib/key-text.ts';
+import { href, navigate, type PageName, type Params } from '../lib/route.ts';
+import { useSession } from '../lib/session.ts';
+import { Button, Form } from '../ui/controls.tsx';
+import { Icon } from '../ui/icon.tsx';
+import { Card, Page } from '../ui/layout.tsx';
+import { Empty } from '../ui/states.tsx';
+import { KeyDetail } from './key-detail.tsx';
+import { KeyEditor } from './key-editor.tsx';
+import { KeyList } from './key-list.tsx';
+import { ListControls } from './list-controls.tsx';
+import { folderOf } from './listing.ts';
 
 export function KeysPage({ params }: { params: Params }) {
   const { grants } = useSession();

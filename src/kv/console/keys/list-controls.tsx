@@ -1,13 +1,13 @@
 /** Sets the order of the key list, and counts its keys. */
 import { useState } from 'preact/hooks';
-import { plural } from '../lib/format.js';
-import { parseKey } from '../lib/key-text.js';
-import { useQuery } from '../lib/query.js';
-import { navigate, type Params } from '../lib/route.js';
-import { useSession } from '../lib/session.js';
-import { Button, Segments } from '../ui/controls.js';
-import { Time } from '../ui/indicators.js';
-import { allows } from './grants.js';
+import { plural } from '../lib/format.ts';
+import { parseKey } from '../lib/key-text.ts';
+import { useQuery } from '../lib/query.ts';
+import { navigate, type Params } from '../lib/route.ts';
+import { useSession } from '../lib/session.ts';
+import { Button, Segments } from '../ui/controls.tsx';
+import { Time } from '../ui/indicators.tsx';
+import { allows } from './grants.ts';
 
 const ORDERS = ['Ascending', 'Descending'] as const;
 /** A count reads every key with the prefix, so only one up to this size is polled. */

@@ -1,6 +1,6 @@
 /** Lists keys like a directory, with `/` as the separator. */
-import { boundBefore, prefixSuccessor } from '../../api/data/key-range.js';
-import type { CallOptions, ListedKey, QuorateClient } from '../../client/index.js';
+import { boundBefore, prefixSuccessor } from '../../api/data/key-range.ts';
+import type { CallOptions, ListedKey, QuorateClient } from '../../client/index.ts';
 
 export interface Entry {
   /** A key, or the prefix of a folder including its last `/`. */

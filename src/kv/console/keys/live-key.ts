@@ -1,10 +1,10 @@
 /** Keeps the value of one key current. */
 import { useEffect } from 'preact/hooks';
-import type { GetResult } from '../../client/index.js';
-import { useVisible } from '../lib/hooks.js';
-import { parseKey } from '../lib/key-text.js';
-import { type Query, useQuery } from '../lib/query.js';
-import { useSession } from '../lib/session.js';
+import type { GetResult } from '../../client/index.ts';
+import { useVisible } from '../lib/hooks.ts';
+import { parseKey } from '../lib/key-text.ts';
+import { type Query, useQuery } from '../lib/query.ts';
+import { useSession } from '../lib/session.ts';
 
 export interface StoredKey extends GetResult {
   /** By the browser's clock. Null if the key does not expire. */

@@ -1,8 +1,8 @@
 /** The text area for a value, as text or hex. */
-import { useAction } from '../lib/hooks.js';
-import { Button, Field, focus, Segments } from '../ui/controls.js';
-import { ErrorNotice } from '../ui/states.js';
-import { type Draft, formatJson, fromDraft, jsonError, toDraft } from './value-formats.js';
+import { useAction } from '../lib/hooks.ts';
+import { Button, Field, focus, Segments } from '../ui/controls.tsx';
+import { ErrorNotice } from '../ui/states.tsx';
+import { type Draft, formatJson, fromDraft, jsonError, toDraft } from './value-formats.ts';
 
 interface ValueFieldProps {
   draft: Draft;

@@ -1,6 +1,6 @@
 /** Converts values to text for viewing and editing, without changing their bytes. */
-import { type CollectionType, collectionTypeOf, decodeItems, hasPairs } from '../../api/format/collection-codec.js';
-import { decodeUtf8 } from '../lib/key-text.js';
+import { type CollectionType, collectionTypeOf, decodeItems, hasPairs } from '../../api/format/collection-codec.ts';
+import { decodeUtf8 } from '../lib/key-text.ts';
 
 /** Returns null if the value is binary. */
 export function textOf(value: Uint8Array): string | null {

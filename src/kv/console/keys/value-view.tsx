@@ -1,12 +1,12 @@
 /** Shows a value as a table, JSON, text or a hex dump. Whatever its content type, it only ever becomes text nodes. */
 import { useMemo, useState } from 'preact/hooks';
-import { collectionTypeOf } from '../../api/format/collection-codec.js';
-import { byteText } from '../lib/format.js';
-import { Button, Segments } from '../ui/controls.js';
-import { Scrollable } from '../ui/layout.js';
-import { Empty, Notice } from '../ui/states.js';
-import { CollectionTable } from './collection-table.js';
-import { collectionOf, formatJson, hexDump, jsonError, textOf } from './value-formats.js';
+import { collectionTypeOf } from '../../api/format/collection-codec.ts';
+import { byteText } from '../lib/format.ts';
+import { Button, Segments } from '../ui/controls.tsx';
+import { Scrollable } from '../ui/layout.tsx';
+import { Empty, Notice } from '../ui/states.tsx';
+import { CollectionTable } from './collection-table.tsx';
+import { collectionOf, formatJson, hexDump, jsonError, textOf } from './value-formats.ts';
 
 type Format = 'Table' | 'JSON' | 'Text' | 'Hex';
 

@@ -1,5 +1,5 @@
 /** Formats numbers and times for display. An unknown value shows as a dash. */
-import { listText } from '../../api/text/list.js';
+import { listText } from '../../api/text/list.ts';
 
 type Quantity = number | null | undefined;
 /** Sizes with their suffixes. */

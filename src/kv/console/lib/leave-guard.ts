@@ -1,6 +1,6 @@
 /** Asks the user before a draft is dropped, or before a write in flight is left unobserved. */
 import { useLayoutEffect, useRef } from 'preact/hooks';
-import { useBrowserState } from './hooks.js';
+import { useBrowserState } from './hooks.ts';
 
 /** The question of each form that must not be left silently, by the identity of the form. */
 const questions = new Map<object, string>();

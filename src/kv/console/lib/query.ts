@@ -1,8 +1,8 @@
 /** Loads data for a component and keeps it current. */
 import { useCallback, useContext, useEffect, useRef, useState } from 'preact/hooks';
-import { useVisible } from './hooks.js';
-import { Poller } from './poller.js';
-import { LoginPromptContext } from './session.js';
+import { useVisible } from './hooks.ts';
+import { Poller } from './poller.ts';
+import { LoginPromptContext } from './session.ts';
 
 export interface Query<T> {
   /** The last result, which a failure does not discard. Undefined until there is one. */

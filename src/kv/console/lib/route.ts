@@ -1,6 +1,6 @@
 /** Keeps the current view in the URL fragment, so that every view has a link and a proxy needs no rewrite rules. */
-import { useBrowserState } from './hooks.js';
-import { keyText, parseKey } from './key-text.js';
+import { useBrowserState } from './hooks.ts';
+import { keyText, parseKey } from './key-text.ts';
 
 export type PageName = 'overview' | 'nodes' | 'shards' | 'resharding' | 'load' | 'events' | 'keys' | 'locks' | 'access';
 export type Params = Readonly<

@@ -1,7 +1,7 @@
 /** What every page shares: the client, the user's permissions and the cluster status. */
 import { type ComponentChild, createContext } from 'preact';
 import { useContext } from 'preact/hooks';
-import { type ClusterView, type IdentityView, QuorateClient } from '../../client/index.js';
+import { type ClusterView, type IdentityView, QuorateClient } from '../../client/index.ts';
 
 export type Session = IdentityView & { readonly client: QuorateClient };
 

@@ -1,5 +1,5 @@
 /** Chooses the light or the dark theme. It follows the system until the user picks one. */
-import { useBrowserState } from './hooks.js';
+import { useBrowserState } from './hooks.ts';
 
 const STORAGE_KEY = 'quorate.theme';
 const systemDark = matchMedia('(prefers-color-scheme: dark)');

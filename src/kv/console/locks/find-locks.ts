@@ -1,6 +1,6 @@
 /** Finds the locks that are held. A lock is a key with a lease, and there is no index of them, so this scans keys. */
-import { boundBefore } from '../../api/data/key-range.js';
-import type { CallOptions, LockInfo, QuorateClient } from '../../client/index.js';
+import { boundBefore } from '../../api/data/key-range.ts';
+import type { CallOptions, LockInfo, QuorateClient } from '../../client/index.ts';
 
 export interface FoundLock extends LockInfo {
   readonly name: Buffer;

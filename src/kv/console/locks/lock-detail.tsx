@@ -1,13 +1,13 @@
 /** One lock: its holder, that holder's lease, and the number of its waiters. */
 import { useEffect, useState } from 'preact/hooks';
-import { leaseTtlMs } from '../../api/data/leases.js';
-import { countText, durationText, UNKNOWN } from '../lib/format.js';
-import { nameText, parseKey } from '../lib/key-text.js';
-import { useQuery } from '../lib/query.js';
-import { href } from '../lib/route.js';
-import { useSession } from '../lib/session.js';
-import { Card, Facts } from '../ui/layout.js';
-import { Loaded, Notice } from '../ui/states.js';
+import { leaseTtlMs } from '../../api/data/leases.ts';
+import { countText, durationText, UNKNOWN } from '../lib/format.ts';
+import { nameText, parseKey } from '../lib/key-text.ts';
+import { useQuery } from '../lib/query.ts';
+import { href } from '../lib/route.ts';
+import { useSession } from '../lib/session.ts';
+import { Card, Facts } from '../ui/layout.tsx';
+import { Loaded, Notice } from '../ui/states.tsx';
 
 export const Holder = ({ text }: { text: string }) =>
   text ? nameText(text) : <span class="muted">No description</span>;

@@ -1,15 +1,15 @@
 /** The locks under a prefix, and the holder of the selected lock. */
-import { allows, grantedPrefixes } from '../keys/grants.js';
-import { PrefixSearch } from '../keys/keys-page.js';
-import { keyText, parseKey } from '../lib/key-text.js';
-import { useQuery } from '../lib/query.js';
-import { href, type Params } from '../lib/route.js';
-import { useSession } from '../lib/session.js';
-import { Card, Page } from '../ui/layout.js';
-import { Empty, Loaded, Notice } from '../ui/states.js';
-import { type Column, numeric, Table } from '../ui/table.js';
-import { type FoundLock, findLocks } from './find-locks.js';
-import { Holder, LockDetail } from './lock-detail.js';
+import { allows, grantedPrefixes } from '../keys/grants.ts';
+import { PrefixSearch } from '../keys/keys-page.tsx';
+import { keyText, parseKey } from '../lib/key-text.ts';
+import { useQuery } from '../lib/query.ts';
+import { href, type Params } from '../lib/route.ts';
+import { useSession } from '../lib/session.ts';
+import { Card, Page } from '../ui/layout.tsx';
+import { Empty, Loaded, Notice } from '../ui/states.tsx';
+import { type Column, numeric, Table } from '../ui/table.tsx';
+import { type FoundLock, findLocks } from './find-locks.ts';
+import { Holder, LockDetail } from './lock-detail.tsx';
 
 export function LocksPage({ params }: { params: Params }) {
   const { prefix = '', from } = params;

@@ -1,11 +1,11 @@
 /** The plan that is running or paused, if there is one. */
-import { useQuery } from '../lib/query.js';
-import { href } from '../lib/route.js';
-import { useCluster, useSession } from '../lib/session.js';
-import { PlanProgress, PlanStarted } from '../reshard/plan-progress.js';
-import { isActive } from '../reshard/slot-layout.js';
-import { Badge } from '../ui/indicators.js';
-import { Card } from '../ui/layout.js';
+import { useQuery } from '../lib/query.ts';
+import { href } from '../lib/route.ts';
+import { useCluster, useSession } from '../lib/session.ts';
+import { PlanProgress, PlanStarted } from '../reshard/plan-progress.tsx';
+import { isActive } from '../reshard/slot-layout.ts';
+import { Badge } from '../ui/indicators.tsx';
+import { Card } from '../ui/layout.tsx';
 
 export function ActivePlan() {
   const { client } = useSession();

@@ -1,6 +1,6 @@
 /** Sums up the cluster status in one word. */
-import { affectsHealth } from '../../api/telemetry/cluster-status.js';
-import type { ClusterView } from '../../client/index.js';
+import { affectsHealth } from '../../api/telemetry/cluster-status.ts';
+import type { ClusterView } from '../../client/index.ts';
 
 /** `unavailable` means that some requests fail; `degraded` that all are served, but with a fault. */
 export function conditionOf(cluster: ClusterView): 'healthy' | 'degraded' | 'unavailable' {

@@ -1,16 +1,16 @@
 /** The cluster's recent events, as a list and as a page. */
 
 import { useState } from 'preact/hooks';
-import { listText } from '../../api/text/list.js';
-import type { EventView } from '../../client/index.js';
-import { sentence } from '../lib/format.js';
-import { useQuery } from '../lib/query.js';
-import { useSession } from '../lib/session.js';
-import { Segments } from '../ui/controls.js';
-import { Icon } from '../ui/icon.js';
-import { Time } from '../ui/indicators.js';
-import { Page } from '../ui/layout.js';
-import { Empty, Loaded } from '../ui/states.js';
+import { listText } from '../../api/text/list.ts';
+import type { EventView } from '../../client/index.ts';
+import { sentence } from '../lib/format.ts';
+import { useQuery } from '../lib/query.ts';
+import { useSession } from '../lib/session.ts';
+import { Segments } from '../ui/controls.tsx';
+import { Icon } from '../ui/icon.tsx';
+import { Time } from '../ui/indicators.tsx';
+import { Page } from '../ui/layout.tsx';
+import { Empty, Loaded } from '../ui/states.tsx';
 
 const LEVELS = { All: 'info', Warnings: 'warn', Errors: 'error' } as const;
 

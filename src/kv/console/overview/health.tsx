@@ -5,12 +5,12 @@ import {
   hasHealthyMembers,
   missingReplicaLines,
   toleranceText,
-} from '../../api/telemetry/cluster-status.js';
-import { SnapshotTransfers } from '../cluster/snapshot-transfers.js';
-import { sentence } from '../lib/format.js';
-import { useCluster } from '../lib/session.js';
-import { Icon } from '../ui/icon.js';
-import { Notice } from '../ui/states.js';
+} from '../../api/telemetry/cluster-status.ts';
+import { SnapshotTransfers } from '../cluster/snapshot-transfers.tsx';
+import { sentence } from '../lib/format.ts';
+import { useCluster } from '../lib/session.ts';
+import { Icon } from '../ui/icon.tsx';
+import { Notice } from '../ui/states.tsx';
 
 export function Health() {
   const { cluster } = useCluster();

@@ -1,18 +1,18 @@
 /** The start page: health, the active plan, totals, traffic, replicas, disks and recent events. */
 import type { ComponentChildren } from 'preact';
-import { DiskUse, usedShare, useStats } from '../cluster/disk-use.js';
-import { byteText, countText, plural, rateText, sum, UNKNOWN } from '../lib/format.js';
-import { href } from '../lib/route.js';
-import { useCluster } from '../lib/session.js';
-import { NodeLink, Time } from '../ui/indicators.js';
-import { Card, Page } from '../ui/layout.js';
-import { Loaded } from '../ui/states.js';
-import { ActivePlan } from './active-plan.js';
-import { EventList } from './events.js';
-import { Health } from './health.js';
-import { currentRates } from './rates.js';
-import { ReplicaMatrix } from './replica-matrix.js';
-import { Traffic } from './traffic.js';
+import { DiskUse, usedShare, useStats } from '../cluster/disk-use.tsx';
+import { byteText, countText, plural, rateText, sum, UNKNOWN } from '../lib/format.ts';
+import { href } from '../lib/route.ts';
+import { useCluster } from '../lib/session.ts';
+import { NodeLink, Time } from '../ui/indicators.tsx';
+import { Card, Page } from '../ui/layout.tsx';
+import { Loaded } from '../ui/states.tsx';
+import { ActivePlan } from './active-plan.tsx';
+import { EventList } from './events.tsx';
+import { Health } from './health.tsx';
+import { currentRates } from './rates.ts';
+import { ReplicaMatrix } from './replica-matrix.tsx';
+import { Traffic } from './traffic.tsx';
 
 const MAX_DISKS = 7;
 

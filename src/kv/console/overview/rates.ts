@@ -1,6 +1,6 @@
 /** The cluster's current rates. Reads and writes are the sums of the shards' rates, so that the pages agree. */
-import type { ClusterView, StatsView } from '../../client/index.js';
-import { sum } from '../lib/format.js';
+import type { ClusterView, StatsView } from '../../client/index.ts';
+import { sum } from '../lib/format.ts';
 
 export type Sample = StatsView['samples'][number];
 

@@ -1,9 +1,9 @@
 /** Shows every replica by node and shard, with its role and lag. Many shards wrap into several blocks. */
-import { Replica, type Shard } from '../cluster/replica.js';
-import { href } from '../lib/route.js';
-import { useCluster } from '../lib/session.js';
-import { NodeLink } from '../ui/indicators.js';
-import { Card, Scrollable } from '../ui/layout.js';
+import { Replica, type Shard } from '../cluster/replica.tsx';
+import { href } from '../lib/route.ts';
+import { useCluster } from '../lib/session.ts';
+import { NodeLink } from '../ui/indicators.tsx';
+import { Card, Scrollable } from '../ui/layout.tsx';
 
 const MAX_BLOCK_SHARDS = 22;
 /** With more nodes, most cells of a matrix are empty, so each node gets a list of its replicas instead. */

@@ -1,16 +1,16 @@
 /** Charts of the cluster's throughput and latency. */
 
 import { useState } from 'preact/hooks';
-import { listText } from '../../api/text/list.js';
-import type { StatsView } from '../../client/index.js';
-import { durationText, rateText } from '../lib/format.js';
-import type { Query } from '../lib/query.js';
-import { useCluster } from '../lib/session.js';
-import { Chart, type Series } from '../ui/chart.js';
-import { Segments } from '../ui/controls.js';
-import { Card } from '../ui/layout.js';
-import { Empty, Loaded } from '../ui/states.js';
-import { currentRates, requestsOf, type Sample } from './rates.js';
+import { listText } from '../../api/text/list.ts';
+import type { StatsView } from '../../client/index.ts';
+import { durationText, rateText } from '../lib/format.ts';
+import type { Query } from '../lib/query.ts';
+import { useCluster } from '../lib/session.ts';
+import { Chart, type Series } from '../ui/chart.tsx';
+import { Segments } from '../ui/controls.tsx';
+import { Card } from '../ui/layout.tsx';
+import { Empty, Loaded } from '../ui/states.tsx';
+import { currentRates, requestsOf, type Sample } from './rates.ts';
 
 const THROUGHPUT: readonly Series<Sample>[] = [
   { label: 'Reads', color: '--reads', value: ({ key_reads_per_s }) => key_reads_per_s },

@@ -1,6 +1,6 @@
 /** Whether a plan's slots are served by their new owners, and whether the space of the old copies is free. */
-import type { PlanView } from '../../client/index.js';
-import { plural } from '../lib/format.js';
+import type { PlanView } from '../../client/index.ts';
+import { plural } from '../lib/format.ts';
 
 export function Cleanup({ plan: { serving, cleanup } }: { plan: PlanView }) {
   const active = cleanup?.replicas.filter(({ phase }) => phase !== 'retained') ?? [];

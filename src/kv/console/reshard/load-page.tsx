@@ -1,19 +1,19 @@
 /** The slots and keys that receive the most requests, and the keys that transactions wait for. */
 
 import { useState } from 'preact/hooks';
-import { listText } from '../../api/text/list.js';
-import type { HotView } from '../../client/index.js';
-import { percentText, rateText, sentence } from '../lib/format.js';
-import { keyText } from '../lib/key-text.js';
-import { useQuery } from '../lib/query.js';
-import { href } from '../lib/route.js';
-import { useCluster, useSession } from '../lib/session.js';
-import { Segments } from '../ui/controls.js';
-import { ShardName } from '../ui/indicators.js';
-import { Card, Page } from '../ui/layout.js';
-import { Empty, Loaded, Notice } from '../ui/states.js';
-import { type Column, numeric, Table } from '../ui/table.js';
-import { SlotMap } from './slot-map.js';
+import { listText } from '../../api/text/list.ts';
+import type { HotView } from '../../client/index.ts';
+import { percentText, rateText, sentence } from '../lib/format.ts';
+import { keyText } from '../lib/key-text.ts';
+import { useQuery } from '../lib/query.ts';
+import { href } from '../lib/route.ts';
+import { useCluster, useSession } from '../lib/session.ts';
+import { Segments } from '../ui/controls.tsx';
+import { ShardName } from '../ui/indicators.tsx';
+import { Card, Page } from '../ui/layout.tsx';
+import { Empty, Loaded, Notice } from '../ui/states.tsx';
+import { type Column, numeric, Table } from '../ui/table.tsx';
+import { SlotMap } from './slot-map.tsx';
 
 type HotKey = HotView['keys'][number];
 type ContendedKey = HotView['contended_keys'][number];

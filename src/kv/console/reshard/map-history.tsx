@@ -1,14 +1,14 @@
 /** The slot map, live or at an earlier epoch. */
-import { EPOCHS_KEPT } from '../../api/limits/cluster-limits.js';
-import type { PlanMoveView } from '../../client/index.js';
-import { useQuery } from '../lib/query.js';
-import { href, type Params } from '../lib/route.js';
-import { useCluster, useSession } from '../lib/session.js';
-import { Button } from '../ui/controls.js';
-import { Icon } from '../ui/icon.js';
-import { Card } from '../ui/layout.js';
-import { Loaded } from '../ui/states.js';
-import { SlotMap } from './slot-map.js';
+import { EPOCHS_KEPT } from '../../api/limits/cluster-limits.ts';
+import type { PlanMoveView } from '../../client/index.ts';
+import { useQuery } from '../lib/query.ts';
+import { href, type Params } from '../lib/route.ts';
+import { useCluster, useSession } from '../lib/session.ts';
+import { Button } from '../ui/controls.tsx';
+import { Icon } from '../ui/icon.tsx';
+import { Card } from '../ui/layout.tsx';
+import { Loaded } from '../ui/states.tsx';
+import { SlotMap } from './slot-map.tsx';
 
 export function MapHistory({ params, moves }: { params: Params; moves: readonly PlanMoveView[] }) {
   const { cluster } = useCluster();

@@ -1,17 +1,17 @@
 /** A plan that has started: its progress, controls, moves and receipts. */
 import { useState } from 'preact/hooks';
-import { useAction } from '../lib/hooks.js';
-import { useSession } from '../lib/session.js';
-import { Segments } from '../ui/controls.js';
-import { Badge } from '../ui/indicators.js';
-import { Card } from '../ui/layout.js';
-import { ErrorNotice } from '../ui/states.js';
-import { hasCopyLimit, type PlanControlProps, PlanControls } from './plan-controls.js';
-import { PlanProgress, PlanStarted } from './plan-progress.js';
-import { Moves, Outcome, PlanWarnings, ReplicaChanges } from './plan-tables.js';
-import { Receipts } from './receipts.js';
-import { isActive } from './slot-layout.js';
-import { UndoCommand } from './undo.js';
+import { useAction } from '../lib/hooks.ts';
+import { useSession } from '../lib/session.ts';
+import { Segments } from '../ui/controls.tsx';
+import { Badge } from '../ui/indicators.tsx';
+import { Card } from '../ui/layout.tsx';
+import { ErrorNotice } from '../ui/states.tsx';
+import { hasCopyLimit, type PlanControlProps, PlanControls } from './plan-controls.tsx';
+import { PlanProgress, PlanStarted } from './plan-progress.tsx';
+import { Moves, Outcome, PlanWarnings, ReplicaChanges } from './plan-tables.tsx';
+import { Receipts } from './receipts.tsx';
+import { isActive } from './slot-layout.ts';
+import { UndoCommand } from './undo.tsx';
 
 const TABS = ['Moves', 'Target', 'Receipts'] as const;
 

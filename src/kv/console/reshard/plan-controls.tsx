@@ -1,12 +1,12 @@
 /** The buttons that change a plan's speed, and that pause, resume, cancel and undo it. */
 import { useLayoutEffect, useRef } from 'preact/hooks';
-import type { PlanAction, PlanSpeedOptions, PlanView } from '../../client/index.js';
-import type { useAction } from '../lib/hooks.js';
-import { useSession } from '../lib/session.js';
-import { Button } from '../ui/controls.js';
-import { ConfirmButton } from '../ui/dialog.js';
-import { isActive } from './slot-layout.js';
-import { unfinishedUndo } from './undo.js';
+import type { PlanAction, PlanSpeedOptions, PlanView } from '../../client/index.ts';
+import type { useAction } from '../lib/hooks.ts';
+import { useSession } from '../lib/session.ts';
+import { Button } from '../ui/controls.tsx';
+import { ConfirmButton } from '../ui/dialog.tsx';
+import { isActive } from './slot-layout.ts';
+import { unfinishedUndo } from './undo.tsx';
 
 export interface PlanControlProps {
   plan: PlanView;

@@ -1,11 +1,11 @@
 /** How far a plan has come, and what clients have noticed of it. */
-import type { LatencyView, PlanView } from '../../client/index.js';
-import { byteText, countText, durationText, plural, sum } from '../lib/format.js';
-import { useCluster } from '../lib/session.js';
-import { Bar, Time } from '../ui/indicators.js';
-import { Facts } from '../ui/layout.js';
-import { Cleanup } from './cleanup.js';
-import { movedSlots, type Owners } from './slot-layout.js';
+import type { LatencyView, PlanView } from '../../client/index.ts';
+import { byteText, countText, durationText, plural, sum } from '../lib/format.ts';
+import { useCluster } from '../lib/session.ts';
+import { Bar, Time } from '../ui/indicators.tsx';
+import { Facts } from '../ui/layout.tsx';
+import { Cleanup } from './cleanup.tsx';
+import { movedSlots, type Owners } from './slot-layout.ts';
 
 export const PlanStarted = ({ plan }: { plan: PlanView }) => (
   <>

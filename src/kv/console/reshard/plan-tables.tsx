@@ -1,12 +1,12 @@
 /** The details of a plan: its moves, the resulting shards, replica changes and warnings. */
 import type { ComponentChildren } from 'preact';
-import type { PlanMoveView, PlanView } from '../../client/index.js';
-import { byteText, countText, durationText, sentence } from '../lib/format.js';
-import { useCluster } from '../lib/session.js';
-import { Badge, Bar, ShardName } from '../ui/indicators.js';
-import { Notice } from '../ui/states.js';
-import { type Column, numeric, Table } from '../ui/table.js';
-import { movedSlots } from './slot-layout.js';
+import type { PlanMoveView, PlanView } from '../../client/index.ts';
+import { byteText, countText, durationText, sentence } from '../lib/format.ts';
+import { useCluster } from '../lib/session.ts';
+import { Badge, Bar, ShardName } from '../ui/indicators.tsx';
+import { Notice } from '../ui/states.tsx';
+import { type Column, numeric, Table } from '../ui/table.tsx';
+import { movedSlots } from './slot-layout.ts';
 
 const PAGE_SIZE = 10;
 

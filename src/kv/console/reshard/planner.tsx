@@ -6,14 +6,14 @@ import {
   MAX_PLAN_LATENCY_MS,
   RESHARD_METHODS,
   SHARE_BY,
-} from '../../api/limits/cluster-limits.js';
-import { plural } from '../lib/format.js';
-import { useAction } from '../lib/hooks.js';
-import { useCluster, useSession } from '../lib/session.js';
-import { Button, Field, Form, Select } from '../ui/controls.js';
-import { Card } from '../ui/layout.js';
-import { ErrorNotice } from '../ui/states.js';
-import { type Preview, type PreviewProps, PreviewSummary, previewOf } from './preview.js';
+} from '../../api/limits/cluster-limits.ts';
+import { plural } from '../lib/format.ts';
+import { useAction } from '../lib/hooks.ts';
+import { useCluster, useSession } from '../lib/session.ts';
+import { Button, Field, Form, Select } from '../ui/controls.tsx';
+import { Card } from '../ui/layout.tsx';
+import { ErrorNotice } from '../ui/states.tsx';
+import { type Preview, type PreviewProps, PreviewSummary, previewOf } from './preview.tsx';
 
 interface PlannerProps extends Omit<PreviewProps, 'preview'> {
   preview: Preview | null;

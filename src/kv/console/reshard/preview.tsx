@@ -1,16 +1,16 @@
 /** The result of a dry run, and the button that starts exactly that plan. */
 import { useEffect, useState } from 'preact/hooks';
-import { hasCode } from '../../client/errors.js';
-import type { PlanOptions, PlanView } from '../../client/index.js';
-import { byteText, countText, durationText, sum } from '../lib/format.js';
-import { useAction } from '../lib/hooks.js';
-import { useCluster } from '../lib/session.js';
-import { Button } from '../ui/controls.js';
-import { ConfirmButton } from '../ui/dialog.js';
-import { Facts } from '../ui/layout.js';
-import { ErrorNotice, Notice } from '../ui/states.js';
-import { Outcome, PlanWarnings, ReplicaChanges } from './plan-tables.js';
-import { startsFrom } from './slot-layout.js';
+import { hasCode } from '../../client/errors.ts';
+import type { PlanOptions, PlanView } from '../../client/index.ts';
+import { byteText, countText, durationText, sum } from '../lib/format.ts';
+import { useAction } from '../lib/hooks.ts';
+import { useCluster } from '../lib/session.ts';
+import { Button } from '../ui/controls.tsx';
+import { ConfirmButton } from '../ui/dialog.tsx';
+import { Facts } from '../ui/layout.tsx';
+import { ErrorNotice, Notice } from '../ui/states.tsx';
+import { Outcome, PlanWarnings, ReplicaChanges } from './plan-tables.tsx';
+import { startsFrom } from './slot-layout.ts';
 
 export interface PlanRequest {
   /** The title of the confirmation, and the text of its button. */

@@ -1,14 +1,14 @@
 /** The receipts of a plan, which show that each batch of slots arrived unchanged. */
 import { useState } from 'preact/hooks';
-import type { ReceiptView } from '../../client/index.js';
-import { byteText, durationText } from '../lib/format.js';
-import { useQuery } from '../lib/query.js';
-import { href } from '../lib/route.js';
-import { useSession } from '../lib/session.js';
-import { Badge } from '../ui/indicators.js';
-import { Empty, Loaded } from '../ui/states.js';
-import { type Column, numeric, Pager, Table } from '../ui/table.js';
-import { DIRECTION, METHOD } from './plan-tables.js';
+import type { ReceiptView } from '../../client/index.ts';
+import { byteText, durationText } from '../lib/format.ts';
+import { useQuery } from '../lib/query.ts';
+import { href } from '../lib/route.ts';
+import { useSession } from '../lib/session.ts';
+import { Badge } from '../ui/indicators.tsx';
+import { Empty, Loaded } from '../ui/states.tsx';
+import { type Column, numeric, Pager, Table } from '../ui/table.tsx';
+import { DIRECTION, METHOD } from './plan-tables.tsx';
 
 const PAGE_SIZE = 20;
 

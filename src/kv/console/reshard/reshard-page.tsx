@@ -1,20 +1,20 @@
 /** The resharding page: the slot map, a form for a new plan, and the current and earlier plans. */
 import { useState } from 'preact/hooks';
-import type { PlanHistory } from '../../client/index.js';
-import { useQuery } from '../lib/query.js';
-import { href, navigate, type Params } from '../lib/route.js';
-import { useCluster, useSession } from '../lib/session.js';
-import { Badge, Time } from '../ui/indicators.js';
-import { Card, Page } from '../ui/layout.js';
-import { Empty, Loaded, Notice } from '../ui/states.js';
-import { Table } from '../ui/table.js';
-import { MapHistory } from './map-history.js';
-import { PlanCard } from './plan-card.js';
-import type { PlanControlProps } from './plan-controls.js';
-import { Planner } from './planner.js';
-import { type Preview, previewOf } from './preview.js';
-import { isActive, startsFrom } from './slot-layout.js';
-import { UndoPreview, undoRequest } from './undo.js';
+import type { PlanHistory } from '../../client/index.ts';
+import { useQuery } from '../lib/query.ts';
+import { href, navigate, type Params } from '../lib/route.ts';
+import { useCluster, useSession } from '../lib/session.ts';
+import { Badge, Time } from '../ui/indicators.tsx';
+import { Card, Page } from '../ui/layout.tsx';
+import { Empty, Loaded, Notice } from '../ui/states.tsx';
+import { Table } from '../ui/table.tsx';
+import { MapHistory } from './map-history.tsx';
+import { PlanCard } from './plan-card.tsx';
+import type { PlanControlProps } from './plan-controls.tsx';
+import { Planner } from './planner.tsx';
+import { type Preview, previewOf } from './preview.tsx';
+import { isActive, startsFrom } from './slot-layout.ts';
+import { UndoPreview, undoRequest } from './undo.tsx';
 
 export function ReshardPage({ params }: { params: Params }) {
   const { client, admin } = useSession();

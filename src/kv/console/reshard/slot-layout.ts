@@ -6,8 +6,8 @@ import {
   parseSlots,
   type SlotRanges,
   subtractSlots,
-} from '../../../shardctrl/model/slot-ranges.js';
-import type { PlanMoveView, PlanView } from '../../client/index.js';
+} from '../../../shardctrl/model/slot-ranges.ts';
+import type { PlanMoveView, PlanView } from '../../client/index.ts';
 
 export type Owners = readonly { readonly id: string; readonly slots: string }[];
 

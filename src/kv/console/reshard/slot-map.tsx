@@ -1,11 +1,11 @@
 /** Draws the 16,384 slots in rows, colored by owner. Slots that are still to move carry their destination's stripes. */
 import { useState } from 'preact/hooks';
-import { countSlots, SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
-import type { HotView, PlanMoveView } from '../../client/index.js';
-import { countText, percentText, plural } from '../lib/format.js';
-import { Button } from '../ui/controls.js';
-import { ShardName, shardColor } from '../ui/indicators.js';
-import { clip, type Owners, rangesOf, type Segment, segmentsOf } from './slot-layout.js';
+import { countSlots, SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.ts';
+import type { HotView, PlanMoveView } from '../../client/index.ts';
+import { countText, percentText, plural } from '../lib/format.ts';
+import { Button } from '../ui/controls.tsx';
+import { ShardName, shardColor } from '../ui/indicators.tsx';
+import { clip, type Owners, rangesOf, type Segment, segmentsOf } from './slot-layout.ts';
 
 const ROW_SLOTS = 2_048;
 const ROW_STARTS = Array.from({ length: SLOT_COUNT / ROW_SLOTS }, (_, row) => row * ROW_SLOTS);

@@ -1,10 +1,10 @@
 /** Previews the undo of a plan that has ended. */
 import { useLayoutEffect, useRef } from 'preact/hooks';
-import { wasStopped } from '../../api/admin/default-undo.js';
-import type { PlanView, QuorateClient } from '../../client/index.js';
-import { Button } from '../ui/controls.js';
-import { Card } from '../ui/layout.js';
-import { type PlanRequest, type PreviewProps, PreviewSummary } from './preview.js';
+import { wasStopped } from '../../api/admin/default-undo.ts';
+import type { PlanView, QuorateClient } from '../../client/index.ts';
+import { Button } from '../ui/controls.tsx';
+import { Card } from '../ui/layout.tsx';
+import { type PlanRequest, type PreviewProps, PreviewSummary } from './preview.tsx';
 
 export const undoRequest = (client: QuorateClient, id: string): PlanRequest => ({
   question: `Undo plan ${id}?`,

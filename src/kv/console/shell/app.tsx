@@ -1,13 +1,13 @@
 /** Shows the login form or the console, and ends the session when its token is no longer accepted. */
 import { useEffect, useMemo, useState } from 'preact/hooks';
-import { hasCode } from '../../client/errors.js';
-import { confirmLeaving, useGuarded } from '../lib/leave-guard.js';
-import { useQuery } from '../lib/query.js';
-import { connect, LoginPromptContext, SessionContext } from '../lib/session.js';
-import { Button } from '../ui/controls.js';
-import { Loaded } from '../ui/states.js';
-import { Frame } from './frame.js';
-import { Login, LoginPrompt, Splash } from './login.js';
+import { hasCode } from '../../client/errors.ts';
+import { confirmLeaving, useGuarded } from '../lib/leave-guard.ts';
+import { useQuery } from '../lib/query.ts';
+import { connect, LoginPromptContext, SessionContext } from '../lib/session.ts';
+import { Button } from '../ui/controls.tsx';
+import { Loaded } from '../ui/states.tsx';
+import { Frame } from './frame.tsx';
+import { Login, LoginPrompt, Splash } from './login.tsx';
 
 /** In session storage, the token survives a reload but not the tab, and no request carries it implicitly. */
 const TOKEN_KEY = 'quorate.token';

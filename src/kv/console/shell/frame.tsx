@@ -1,15 +1,15 @@
 /** Lays out the sidebar and the current page, and keeps the cluster status current for both. */
 import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
-import type { ClusterView } from '../../client/index.js';
-import { useGuarded } from '../lib/leave-guard.js';
-import { type Query, useQuery } from '../lib/query.js';
-import { type Params, useRoute } from '../lib/route.js';
-import { ClusterContext, useSession } from '../lib/session.js';
-import { DialogHost } from '../ui/dialog.js';
-import { Page } from '../ui/layout.js';
-import { Empty, Loaded, Notice } from '../ui/states.js';
-import { PAGES, permittedPages } from './pages.js';
-import { Sidebar } from './sidebar.js';
+import type { ClusterView } from '../../client/index.ts';
+import { useGuarded } from '../lib/leave-guard.ts';
+import { type Query, useQuery } from '../lib/query.ts';
+import { type Params, useRoute } from '../lib/route.ts';
+import { ClusterContext, useSession } from '../lib/session.ts';
+import { DialogHost } from '../ui/dialog.tsx';
+import { Page } from '../ui/layout.tsx';
+import { Empty, Loaded, Notice } from '../ui/states.tsx';
+import { PAGES, permittedPages } from './pages.ts';
+import { Sidebar } from './sidebar.tsx';
 
 export function Frame({ onLogout }: { onLogout(): void }) {
   const session = useSession();

@@ -1,12 +1,12 @@
 /** Asks for a token and checks it. */
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import { useAction } from '../lib/hooks.js';
-import { connect } from '../lib/session.js';
-import { Button, Field, Form, focus } from '../ui/controls.js';
-import { Logo } from '../ui/icon.js';
-import { Page } from '../ui/layout.js';
-import { ErrorNotice, Notice } from '../ui/states.js';
+import { useAction } from '../lib/hooks.ts';
+import { connect } from '../lib/session.ts';
+import { Button, Field, Form, focus } from '../ui/controls.tsx';
+import { Logo } from '../ui/icon.tsx';
+import { Page } from '../ui/layout.tsx';
+import { ErrorNotice, Notice } from '../ui/states.tsx';
 
 export const Splash = ({ children }: { children: ComponentChildren }) => (
   <main class="splash">

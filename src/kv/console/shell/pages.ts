@@ -1,16 +1,16 @@
 /** The console's pages, in the order of the navigation. */
 import type { FunctionComponent } from 'preact';
-import { AccessPage } from '../access/access-page.js';
-import { NodesPage } from '../cluster/nodes-page.js';
-import { ShardsPage } from '../cluster/shards-page.js';
-import { KeysPage } from '../keys/keys-page.js';
-import type { PageName, Params } from '../lib/route.js';
-import type { Session } from '../lib/session.js';
-import { LocksPage } from '../locks/locks-page.js';
-import { EventsPage } from '../overview/events.js';
-import { OverviewPage } from '../overview/overview-page.js';
-import { LoadPage } from '../reshard/load-page.js';
-import { ReshardPage } from '../reshard/reshard-page.js';
+import { AccessPage } from '../access/access-page.tsx';
+import { NodesPage } from '../cluster/nodes-page.tsx';
+import { ShardsPage } from '../cluster/shards-page.tsx';
+import { KeysPage } from '../keys/keys-page.tsx';
+import type { PageName, Params } from '../lib/route.ts';
+import type { Session } from '../lib/session.ts';
+import { LocksPage } from '../locks/locks-page.tsx';
+import { EventsPage } from '../overview/events.tsx';
+import { OverviewPage } from '../overview/overview-page.tsx';
+import { LoadPage } from '../reshard/load-page.tsx';
+import { ReshardPage } from '../reshard/reshard-page.tsx';
 
 interface PageDefinition {
   readonly name: PageName;

@@ -1,15 +1,15 @@
 /** The navigation, the cluster's condition, the user and the theme switch. */
-import type { ClusterView } from '../../client/index.js';
-import { nameText } from '../lib/key-text.js';
-import type { Query } from '../lib/query.js';
-import { href } from '../lib/route.js';
-import { useSession } from '../lib/session.js';
-import { setTheme, useTheme } from '../lib/theme.js';
-import { conditionOf } from '../overview/condition.js';
-import { Button } from '../ui/controls.js';
-import { Icon, Logo } from '../ui/icon.js';
-import { Badge } from '../ui/indicators.js';
-import { permittedPages } from './pages.js';
+import type { ClusterView } from '../../client/index.ts';
+import { nameText } from '../lib/key-text.ts';
+import type { Query } from '../lib/query.ts';
+import { href } from '../lib/route.ts';
+import { useSession } from '../lib/session.ts';
+import { setTheme, useTheme } from '../lib/theme.ts';
+import { conditionOf } from '../overview/condition.ts';
+import { Button } from '../ui/controls.tsx';
+import { Icon, Logo } from '../ui/icon.tsx';
+import { Badge } from '../ui/indicators.tsx';
+import { permittedPages } from './pages.ts';
 
 interface SidebarProps {
   current: string;

@@ -1,7 +1,7 @@
 /** A time series chart. Its legend gives the latest values, or those under the pointer, and the time that they cover. */
 import { useEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
-import { useTheme } from '../lib/theme.js';
+import { useTheme } from '../lib/theme.ts';
 
 export interface Series<Sample> {
   readonly label: string;

@@ -6,10 +6,10 @@
  */
 import { type ComponentChildren, createContext } from 'preact';
 import { useContext, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { confirmLeaving } from '../lib/leave-guard.js';
-import { Button } from './controls.js';
-import { Notice } from './states.js';
-import { useWrite, WriteForm } from './write-form.js';
+import { confirmLeaving } from '../lib/leave-guard.ts';
+import { Button } from './controls.tsx';
+import { Notice } from './states.tsx';
+import { useWrite, WriteForm } from './write-form.tsx';
 
 interface ConfirmProps {
   /** The text of the button that opens the dialog. */

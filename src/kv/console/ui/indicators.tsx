@@ -1,7 +1,7 @@
 /** Small inline displays: states, proportions, times and the names of shards and nodes. */
-import { relativeText } from '../lib/format.js';
-import { useNow } from '../lib/hooks.js';
-import { href } from '../lib/route.js';
+import { relativeText } from '../lib/format.ts';
+import { useNow } from '../lib/hooks.ts';
+import { href } from '../lib/route.ts';
 
 export type Tone = 'good' | 'info' | 'warning' | 'error';
 

@@ -1,10 +1,10 @@
 /** Notices, and the empty, loading and error states. */
 import type { ComponentChildren } from 'preact';
-import { sentence } from '../lib/format.js';
-import type { Query } from '../lib/query.js';
-import { Button } from './controls.js';
-import { Icon, type IconName } from './icon.js';
-import type { Tone } from './indicators.js';
+import { sentence } from '../lib/format.ts';
+import type { Query } from '../lib/query.ts';
+import { Button } from './controls.tsx';
+import { Icon, type IconName } from './icon.tsx';
+import type { Tone } from './indicators.tsx';
 
 export const Notice = ({ tone, children }: { tone: Tone; children: ComponentChildren }) => (
   <div class={`notice ${tone}`} role={tone === 'error' ? 'alert' : 'status'}>

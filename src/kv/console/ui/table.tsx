@@ -1,9 +1,9 @@
 /** A data table with sortable numeric columns and paging. */
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import { countText } from '../lib/format.js';
-import { Button } from './controls.js';
-import { Scrollable } from './layout.js';
+import { countText } from '../lib/format.ts';
+import { Button } from './controls.tsx';
+import { Scrollable } from './layout.tsx';
 
 export interface Column<Row> {
   readonly title: string;

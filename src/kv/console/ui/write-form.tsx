@@ -1,12 +1,12 @@
 /** A form that changes something in the cluster. It guards its draft, and never offers to cancel a write that was sent. */
 import type { ComponentChildren } from 'preact';
 import { useContext, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { OutcomeUnknown } from '../../client/errors.js';
-import { useAction } from '../lib/hooks.js';
-import { useLeaveGuard } from '../lib/leave-guard.js';
-import { LoginPromptContext } from '../lib/session.js';
-import { Button, Form } from './controls.js';
-import { ErrorNotice, Notice } from './states.js';
+import { OutcomeUnknown } from '../../client/errors.ts';
+import { useAction } from '../lib/hooks.ts';
+import { useLeaveGuard } from '../lib/leave-guard.ts';
+import { LoginPromptContext } from '../lib/session.ts';
+import { Button, Form } from './controls.tsx';
+import { ErrorNotice, Notice } from './states.tsx';
 
 const UNSAVED = 'Leave without saving your changes?';
 const IN_FLIGHT = 'Your change has been sent, and leaving does not cancel it. Leave without seeing its result?';

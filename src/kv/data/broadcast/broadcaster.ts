@@ -1,9 +1,9 @@
 /** Passes each published message to every node, whether or not it has subscribers. See docs/design/redis.md. */
-import type { NodeId, Random } from '../../../raft/index.js';
-import type { Message, MessageBus } from '../../api/index.js';
-import { ok, type Result } from '../../api/result.js';
-import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
-import { MessageLink, type MessageLinkOptions, publishMethod } from './message-link.js';
+import type { NodeId, Random } from '../../../raft/index.ts';
+import type { Message, MessageBus } from '../../api/index.ts';
+import { ok, type Result } from '../../api/result.ts';
+import type { RequestOf } from '../../cluster/rpc/typed-rpc.ts';
+import { MessageLink, type MessageLinkOptions, publishMethod } from './message-link.ts';
 
 /** A message can have thousands of receivers. Delivery stops after this long, and the sender sends the rest again. */
 const DELIVERY_MS = 4;

@@ -1,10 +1,10 @@
 /** Keeps the positions of cursors in the memory of every node. See docs/design/redis.md. */
 import * as z from 'zod';
-import type { NodeId } from '../../../raft/index.js';
-import type { CursorStore } from '../../api/index.js';
-import { FairSet } from '../../api/limits/fair-set.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
+import type { NodeId } from '../../../raft/index.ts';
+import type { CursorStore } from '../../api/index.ts';
+import { FairSet } from '../../api/limits/fair-set.ts';
+import type { Rpc } from '../../cluster/rpc/rpc.ts';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
 
 /** A position is about one key, so a full table takes 2 MiB with typical keys, and 10 MiB with the longest. */
 export const MAX_CURSORS = 8_192;

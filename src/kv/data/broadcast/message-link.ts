@@ -1,11 +1,11 @@
 /** Sends messages to one node in order, with one call in flight. What is published meanwhile shares the next call. */
 import * as z from 'zod';
-import type { Clock, NodeId } from '../../../raft/index.js';
-import type { Message } from '../../api/index.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import { delay } from '../../cluster/rpc/waiting.js';
-import { bytes as binary } from '../list/page-reader.js';
+import type { Clock, NodeId } from '../../../raft/index.ts';
+import type { Message } from '../../api/index.ts';
+import type { Rpc } from '../../cluster/rpc/rpc.ts';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
+import { delay } from '../../cluster/rpc/waiting.ts';
+import { bytes as binary } from '../list/page-reader.ts';
 
 /** Publishers stop waiting for a node that takes this long to respond. */
 const WAIT_MS = 1_000;

@@ -1,9 +1,9 @@
 /** Carries the queries between Redis listeners. A node serves the method even without a listener, so that no peer waits. */
 import * as z from 'zod';
-import type { PeerQueries } from '../../api/index.js';
-import { gather } from '../../cluster/rpc/gather.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
+import type { PeerQueries } from '../../api/index.ts';
+import { gather } from '../../cluster/rpc/gather.ts';
+import type { Rpc } from '../../cluster/rpc/rpc.ts';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
 
 const envelope = z.object({ kind: z.string(), body: z.unknown() });
 

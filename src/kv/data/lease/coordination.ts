@@ -1,16 +1,16 @@
 /** Assembles a node's roles for leases and locks. */
-import type { Clock, ReplicaHost } from '../../../raft/index.js';
-import type { LeaseService, RequestContext, Result } from '../../api/index.js';
-import type { WriteAudit } from '../../auth/write-audit.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { withTimeout } from '../../cluster/rpc/waiting.js';
-import { EndedLeases, type EndedLeasesOptions } from './ended-leases.js';
-import { LeaseExpiry } from './lease-expiry.js';
-import { LeasedWrites } from './leased-writes.js';
-import { Leases } from './leases.js';
-import type { LockWaitsOptions } from './lock-waits.js';
-import { Locks } from './locks.js';
+import type { Clock, ReplicaHost } from '../../../raft/index.ts';
+import type { LeaseService, RequestContext, Result } from '../../api/index.ts';
+import type { WriteAudit } from '../../auth/write-audit.ts';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { withTimeout } from '../../cluster/rpc/waiting.ts';
+import { EndedLeases, type EndedLeasesOptions } from './ended-leases.ts';
+import { LeaseExpiry } from './lease-expiry.ts';
+import { LeasedWrites } from './leased-writes.ts';
+import { Leases } from './leases.ts';
+import type { LockWaitsOptions } from './lock-waits.ts';
+import { Locks } from './locks.ts';
 
 /** Long enough to release the locks even if a shard fails during the transaction that deletes the keys. */
 const MAX_CLEANUP_WAIT_MS = 3_000;

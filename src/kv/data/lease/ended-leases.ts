@@ -3,12 +3,12 @@
  * the lease is unavailable, the keys must wait, because they vanish together. The locks must not: an ended lease would
  * keep them, or be granted more, while live leases wait. See docs/design/leases.md.
  */
-import { decodeMembers, encodeMembers, leaseKey, membersKey } from '../../api/format/lease-codec.js';
-import type { KvOutcome, LeaseMember, RequestContext, TxnOp } from '../../api/index.js';
-import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
-import { ok, type Result } from '../../api/result.js';
-import type { Components } from '../../cluster/components.js';
-import { withTimeout } from '../../cluster/rpc/waiting.js';
+import { decodeMembers, encodeMembers, leaseKey, membersKey } from '../../api/format/lease-codec.ts';
+import type { KvOutcome, LeaseMember, RequestContext, TxnOp } from '../../api/index.ts';
+import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.ts';
+import { ok, type Result } from '../../api/result.ts';
+import type { Components } from '../../cluster/components.ts';
+import { withTimeout } from '../../cluster/rpc/waiting.ts';
 import {
   background,
   EMPTY_PUT,
@@ -17,7 +17,7 @@ import {
   StoreCalls,
   type StoreOptions,
   UNCONDITIONAL,
-} from './store-calls.js';
+} from './store-calls.ts';
 
 const CHUNK_KEYS = MAX_NARROW_TXN_KEYS / 2;
 const TIMEOUT_MS = 5_000;

@@ -1,16 +1,16 @@
 /** Ends the overdue leases of the shards that this node leads, and deletes the keys of those that have ended. */
-import { every, type Replica, type ReplicaHost, type Timer } from '../../../raft/index.js';
-import { leaseTtlMs } from '../../api/data/leases.js';
-import { Reserved, subjectOf } from '../../api/data/reserved-keys.js';
-import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
-import { kvMachineOf, readState, shardReplicas } from '../../cluster/replica/state-access.js';
-import { delay } from '../../cluster/rpc/waiting.js';
-import type { LedShard, MaintenanceTask } from '../../cluster/tasks/shard-maintenance.js';
-import type { DueRecord, TxnPart } from '../../storage/store/index.js';
-import type { EndedLeases } from './ended-leases.js';
-import type { Leases } from './leases.js';
-import { Outages } from './outages.js';
-import { background, forEachLimited, StoreCalls, type StoreOptions } from './store-calls.js';
+import { every, type Replica, type ReplicaHost, type Timer } from '../../../raft/index.ts';
+import { leaseTtlMs } from '../../api/data/leases.ts';
+import { Reserved, subjectOf } from '../../api/data/reserved-keys.ts';
+import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.ts';
+import { kvMachineOf, readState, shardReplicas } from '../../cluster/replica/state-access.ts';
+import { delay } from '../../cluster/rpc/waiting.ts';
+import type { LedShard, MaintenanceTask } from '../../cluster/tasks/shard-maintenance.ts';
+import type { DueRecord, TxnPart } from '../../storage/store/index.ts';
+import type { EndedLeases } from './ended-leases.ts';
+import type { Leases } from './leases.ts';
+import { Outages } from './outages.ts';
+import { background, forEachLimited, StoreCalls, type StoreOptions } from './store-calls.ts';
 
 /** A replica's state is normally at most two heartbeats old. Beyond this many, the shard counts as unavailable. */
 const OUTAGE_HEARTBEATS = 5;

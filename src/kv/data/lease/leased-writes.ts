@@ -1,8 +1,8 @@
 /** Runs the writes that name a lease. Each becomes a transaction that also adds its key to the lease's members. */
-import { asBuffer } from '../../../raft/byte-reader.js';
-import type { Timer } from '../../../raft/index.js';
-import { OP_TRAITS } from '../../api/data/op-traits.js';
-import { membersKey } from '../../api/format/lease-codec.js';
+import { asBuffer } from '../../../raft/byte-reader.ts';
+import type { Timer } from '../../../raft/index.ts';
+import { OP_TRAITS } from '../../api/data/op-traits.ts';
+import { membersKey } from '../../api/format/lease-codec.ts';
 import type {
   ApiError,
   KvOutcome,
@@ -13,12 +13,12 @@ import type {
   TxnOp,
   TxnOutcome,
   TxnRequest,
-} from '../../api/index.js';
-import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { lockName } from '../../storage/store/index.js';
-import { prune } from './members.js';
-import { observingSession, StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
+} from '../../api/index.ts';
+import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { lockName } from '../../storage/store/index.ts';
+import { prune } from './members.ts';
+import { observingSession, StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.ts';
 
 /** The share of its timeout for which a put waits for its turn. The rest is for its transaction. */
 const TURN_SHARE = 3 / 4;

@@ -1,15 +1,15 @@
 /** Grants, renews and ends leases. Any node can do so, through its router. See docs/design/leases.md. */
 
-import { type GrantRequest, leaseIdOf, leaseNotFound, leaseTtlMs, newLeaseId } from '../../api/data/leases.js';
-import { decodeMembers, leaseKey, membersKey } from '../../api/format/lease-codec.js';
-import type { Compare, LeaseMember, LeaseState, RequestContext, TxnOp } from '../../api/index.js';
-import { type Failure, fail, ok, type Result } from '../../api/result.js';
-import { mayHaveApplied, type WriteAudit } from '../../auth/write-audit.js';
-import type { Components } from '../../cluster/components.js';
-import { withTimeout } from '../../cluster/rpc/waiting.js';
-import type { EndedLeases, Releases } from './ended-leases.js';
-import { filterMembers, namesLease } from './members.js';
-import { EMPTY_PUT, StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
+import { type GrantRequest, leaseIdOf, leaseNotFound, leaseTtlMs, newLeaseId } from '../../api/data/leases.ts';
+import { decodeMembers, leaseKey, membersKey } from '../../api/format/lease-codec.ts';
+import type { Compare, LeaseMember, LeaseState, RequestContext, TxnOp } from '../../api/index.ts';
+import { type Failure, fail, ok, type Result } from '../../api/result.ts';
+import { mayHaveApplied, type WriteAudit } from '../../auth/write-audit.ts';
+import type { Components } from '../../cluster/components.ts';
+import { withTimeout } from '../../cluster/rpc/waiting.ts';
+import type { EndedLeases, Releases } from './ended-leases.ts';
+import { filterMembers, namesLease } from './members.ts';
+import { EMPTY_PUT, StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.ts';
 
 /** How long the node that has ended a lease has to delete its keys, before the leader of the lease's shard tries too. */
 const TAKE_OVER_MS = 1_000;

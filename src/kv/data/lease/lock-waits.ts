@@ -3,12 +3,12 @@
  * each change, so the cost of a handover does not depend on their number. The queue itself is replicated: nothing here
  * is needed for safety, and a wait that loses its watch falls back to polling.
  */
-import { decodeQueue, queueKey } from '../../api/format/lease-codec.js';
-import type { KvService, WatchStream } from '../../api/index.js';
-import type { Deadline } from '../../cluster/rpc/deadline.js';
-import { delay, withTimeout } from '../../cluster/rpc/waiting.js';
-import { lockName } from '../../storage/store/index.js';
-import { background, StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
+import { decodeQueue, queueKey } from '../../api/format/lease-codec.ts';
+import type { KvService, WatchStream } from '../../api/index.ts';
+import type { Deadline } from '../../cluster/rpc/deadline.ts';
+import { delay, withTimeout } from '../../cluster/rpc/waiting.ts';
+import { lockName } from '../../storage/store/index.ts';
+import { background, StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.ts';
 
 /** Only polling finds a waiter that has been removed from the queue, since that does not change the lock's key. */
 const POLL_MS = 1_000;

@@ -1,16 +1,16 @@
 /** Acquires, releases and describes fair locks. See docs/design/leases.md. */
 
-import { leaseIdOf, lockHolderOf, quotedLockName, type ReleaseRequest } from '../../api/data/leases.js';
-import { decodeQueue, FOREVER_MS, leaseKey, queueKey } from '../../api/format/lease-codec.js';
-import type { AcquireRequest, KvOutcome, LockState, RequestContext } from '../../api/index.js';
-import { type Failure, fail, ok, type Result } from '../../api/result.js';
-import { mayHaveApplied, type WriteAudit } from '../../auth/write-audit.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { delay } from '../../cluster/rpc/waiting.js';
-import type { LeasedWrites } from './leased-writes.js';
-import { notFound } from './leases.js';
-import { LockWaits, type LockWaitsOptions } from './lock-waits.js';
-import { background, StoreCalls, UNCONDITIONAL } from './store-calls.js';
+import { leaseIdOf, lockHolderOf, quotedLockName, type ReleaseRequest } from '../../api/data/leases.ts';
+import { decodeQueue, FOREVER_MS, leaseKey, queueKey } from '../../api/format/lease-codec.ts';
+import type { AcquireRequest, KvOutcome, LockState, RequestContext } from '../../api/index.ts';
+import { type Failure, fail, ok, type Result } from '../../api/result.ts';
+import { mayHaveApplied, type WriteAudit } from '../../auth/write-audit.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { delay } from '../../cluster/rpc/waiting.ts';
+import type { LeasedWrites } from './leased-writes.ts';
+import { notFound } from './leases.ts';
+import { LockWaits, type LockWaitsOptions } from './lock-waits.ts';
+import { background, StoreCalls, UNCONDITIONAL } from './store-calls.ts';
 
 /** How long a lease keeps its place for a repeated request after its client has gone. */
 const ABANDONED_MS = 5_000;

@@ -3,12 +3,12 @@
  * lease, which may be on another shard, so its members are a superset of its keys.
  */
 
-import { decodeMembers, decodeQueue, encodeMembers, membersKey, queueKey } from '../../api/format/lease-codec.js';
-import type { LeaseMember } from '../../api/index.js';
-import { UNLIMITED, workOf } from '../../api/limits/allowance.js';
-import { MAX_LEASE_KEYS } from '../../api/limits/cluster-limits.js';
-import { type Failure, ok, type Result } from '../../api/result.js';
-import { forEachLimited, type StoreCalls, UNCONDITIONAL } from './store-calls.js';
+import { decodeMembers, decodeQueue, encodeMembers, membersKey, queueKey } from '../../api/format/lease-codec.ts';
+import type { LeaseMember } from '../../api/index.ts';
+import { UNLIMITED, workOf } from '../../api/limits/allowance.ts';
+import { MAX_LEASE_KEYS } from '../../api/limits/cluster-limits.ts';
+import { type Failure, ok, type Result } from '../../api/result.ts';
+import { forEachLimited, type StoreCalls, UNCONDITIONAL } from './store-calls.ts';
 
 /** Kept low because each read returns a whole value, although only the key's lease is needed. */
 const CONCURRENT_READS = 16;

@@ -3,8 +3,8 @@
  * Followers record it too, so a new leader does not start the grace period over, and a series of elections cannot keep
  * a lease alive. Times are monotonic.
  */
-import type { Replica } from '../../../raft/index.js';
-import { containsSlot, type SlotRanges, subtractSlots } from '../../../shardctrl/index.js';
+import type { Replica } from '../../../raft/index.ts';
+import { containsSlot, type SlotRanges, subtractSlots } from '../../../shardctrl/index.ts';
 
 /** Outages earlier than this before a lease's expiry are ignored, or old ones would extend a lease with a long TTL. */
 const MAX_WINDOW_MS = 10_000;

@@ -1,6 +1,6 @@
 /** The reads and writes from which leases and locks are built. All steps of a request share its deadline. */
-import type { Clock } from '../../../raft/index.js';
-import { FINGERPRINT_BYTES } from '../../api/format/idempotency-codec.js';
+import type { Clock } from '../../../raft/index.ts';
+import { FINGERPRINT_BYTES } from '../../api/format/idempotency-codec.ts';
 import type {
   Idempotency,
   KvOutcome,
@@ -10,9 +10,9 @@ import type {
   Session,
   TxnOutcome,
   TxnRequest,
-} from '../../api/index.js';
-import { ok, type Result } from '../../api/result.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
+} from '../../api/index.ts';
+import { ok, type Result } from '../../api/result.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
 
 const PEEK_MS = 20;
 

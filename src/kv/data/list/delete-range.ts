@@ -2,8 +2,8 @@
  * Deletes the first keys of a range: lists them, then deletes them in a batch. Held locks are kept, and the request that
  * finds nothing else to delete fails with `lock_held`.
  */
-import type { Clock } from '../../../raft/index.js';
-import { LIST_KEYS } from '../../api/data/key-range.js';
+import type { Clock } from '../../../raft/index.ts';
+import { LIST_KEYS } from '../../api/data/key-range.ts';
 import type {
   ApiError,
   DeleteRangeOutcome,
@@ -12,8 +12,8 @@ import type {
   KvService,
   ListedItem,
   RequestContext,
-} from '../../api/index.js';
-import { MAX_BATCH_OPS } from '../../api/limits/cluster-limits.js';
+} from '../../api/index.ts';
+import { MAX_BATCH_OPS } from '../../api/limits/cluster-limits.ts';
 
 const CANCELLED: ApiError = { code: 'unavailable', detail: 'the request was cancelled' };
 

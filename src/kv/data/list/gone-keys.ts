@@ -1,6 +1,6 @@
 /** Decides which expired keys a list may omit although their deletion has not been applied. */
-import type { Replica } from '../../../raft/index.js';
-import { decodeCommand, type ListItem, lockName } from '../../storage/store/index.js';
+import type { Replica } from '../../../raft/index.ts';
+import { decodeCommand, type ListItem, lockName } from '../../storage/store/index.ts';
 
 /**
  * Returns a test for the keys that expired by `overdueMs` and that no pending command can renew. A command takes effect

@@ -1,21 +1,21 @@
 /** Collects the shard pages of one list: decides which shards to read and how much of each, and keeps the responses. */
-import type { GroupId, NodeId } from '../../../raft/index.js';
-import { countSlots, intersectSlots, SLOT_COUNT, type SlotRanges, subtractSlots } from '../../../shardctrl/index.js';
-import { rangeUpTo } from '../../api/data/key-range.js';
-import type { ListRangeRequest, RequestContext } from '../../api/index.js';
-import { UNLIMITED } from '../../api/limits/allowance.js';
-import { hasReached } from '../../cluster/replica/session-position.js';
-import type { Deadline } from '../../cluster/rpc/deadline.js';
-import type { Retry } from '../../cluster/rpc/retry.js';
-import { type ListItem, slotsOfRange } from '../../storage/store/index.js';
-import { sessionIndexOf, stalenessBound } from '../routing/operation.js';
-import { readShard } from '../snapshot-reads/replica-reads.js';
-import type { Sample } from '../snapshot-reads/snapshot-read.js';
-import type { SnapshotOptions } from '../snapshot-reads/snapshot-service.js';
-import { bytesOf, ListCoverage, type MergedPage } from './list-coverage.js';
-import { type ListMemory, PAGE_BYTES, READ_BYTES } from './list-memory.js';
-import type { ListObstacles } from './list-obstacles.js';
-import { listMethod, type PageRequest, type PageResponse } from './page-reader.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
+import { countSlots, intersectSlots, SLOT_COUNT, type SlotRanges, subtractSlots } from '../../../shardctrl/index.ts';
+import { rangeUpTo } from '../../api/data/key-range.ts';
+import type { ListRangeRequest, RequestContext } from '../../api/index.ts';
+import { UNLIMITED } from '../../api/limits/allowance.ts';
+import { hasReached } from '../../cluster/replica/session-position.ts';
+import type { Deadline } from '../../cluster/rpc/deadline.ts';
+import type { Retry } from '../../cluster/rpc/retry.ts';
+import { type ListItem, slotsOfRange } from '../../storage/store/index.ts';
+import { sessionIndexOf, stalenessBound } from '../routing/operation.ts';
+import { readShard } from '../snapshot-reads/replica-reads.ts';
+import type { Sample } from '../snapshot-reads/snapshot-read.ts';
+import type { SnapshotOptions } from '../snapshot-reads/snapshot-service.ts';
+import { bytesOf, ListCoverage, type MergedPage } from './list-coverage.ts';
+import { type ListMemory, PAGE_BYTES, READ_BYTES } from './list-memory.ts';
+import type { ListObstacles } from './list-obstacles.ts';
+import { listMethod, type PageRequest, type PageResponse } from './page-reader.ts';
 
 /** The lower bound on a shard's share of a page. It saves further rounds when a hash tag puts all keys in one shard. */
 const MIN_SHARE = { items: 16, bytes: 64 * 1024 } as const;

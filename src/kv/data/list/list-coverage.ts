@@ -2,7 +2,7 @@
  * Merges the pages of several shards into one list page. Each slot's keys come from exactly one shard that served the
  * slot when it was read, so a key appears exactly once even while its slot migrates.
  */
-import { compareBytes } from '../../../raft/byte-reader.js';
+import { compareBytes } from '../../../raft/byte-reader.ts';
 import {
   ALL_SLOTS,
   containsSlot,
@@ -12,9 +12,9 @@ import {
   slotOfKey,
   subtractSlots,
   unionSlots,
-} from '../../../shardctrl/index.js';
-import { boundBefore } from '../../api/data/key-range.js';
-import type { ListItem, ListPage } from '../../storage/store/index.js';
+} from '../../../shardctrl/index.ts';
+import { boundBefore } from '../../api/data/key-range.ts';
+import type { ListItem, ListPage } from '../../storage/store/index.ts';
 
 /** The keys of `slots`, as far as one shard's page has them. */
 export interface CoveredPart<Item, Source> {

@@ -1,5 +1,5 @@
 /** Charges the shard pages that one list has collected to its client's share of the node's memory. */
-import type { Allowance, Reservation } from '../../api/limits/allowance.js';
+import type { Allowance, Reservation } from '../../api/limits/allowance.ts';
 
 /** A page may end early at this size (docs/api.md). */
 export const PAGE_BYTES = 4 * 1024 * 1024;

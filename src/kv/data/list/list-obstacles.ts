@@ -1,11 +1,11 @@
 /** Records what has delayed one list, so that its error can name the cause if it runs out of time. */
-import type { GroupId } from '../../../raft/index.js';
-import { countSlots, type SlotRanges } from '../../../shardctrl/index.js';
-import type { ApiError, RequestContext } from '../../api/index.js';
-import { UNLIMITED } from '../../api/limits/allowance.js';
-import { lockedError } from '../routing/operation.js';
-import { conflictError, unavailableError } from '../snapshot-reads/replica-reads.js';
-import type { SnapshotOptions } from '../snapshot-reads/snapshot-service.js';
+import type { GroupId } from '../../../raft/index.ts';
+import { countSlots, type SlotRanges } from '../../../shardctrl/index.ts';
+import type { ApiError, RequestContext } from '../../api/index.ts';
+import { UNLIMITED } from '../../api/limits/allowance.ts';
+import { lockedError } from '../routing/operation.ts';
+import { conflictError, unavailableError } from '../snapshot-reads/replica-reads.ts';
+import type { SnapshotOptions } from '../snapshot-reads/snapshot-service.ts';
 
 export class ListObstacles {
   /** The shards that could not be read or confirmed in the latest round. */

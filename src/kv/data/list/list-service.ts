@@ -4,21 +4,21 @@
  * the merged range has not changed, and those that do not are read again. See docs/design/snapshot-reads.md.
  */
 
-import { rangeUpTo } from '../../api/data/key-range.js';
-import type { ListOutcome, ListRangeRequest, RequestContext } from '../../api/index.js';
-import { UNLIMITED } from '../../api/limits/allowance.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { Retry, type RetryPolicy } from '../../cluster/rpc/retry.js';
-import { type ListItem, nameRange } from '../../storage/store/index.js';
-import { leaderlessBound } from '../routing/operation.js';
-import type { Conflict } from '../snapshot-reads/snapshot-methods.js';
-import { SnapshotRead } from '../snapshot-reads/snapshot-read.js';
-import type { SnapshotService } from '../snapshot-reads/snapshot-service.js';
-import { type Coverage, type ListCall, ListCollector } from './list-collector.js';
-import type { MergedPage } from './list-coverage.js';
-import { ListMemory, PAGE_BYTES } from './list-memory.js';
-import { ListObstacles } from './list-obstacles.js';
-import { listMethod, PageReader } from './page-reader.js';
+import { rangeUpTo } from '../../api/data/key-range.ts';
+import type { ListOutcome, ListRangeRequest, RequestContext } from '../../api/index.ts';
+import { UNLIMITED } from '../../api/limits/allowance.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { Retry, type RetryPolicy } from '../../cluster/rpc/retry.ts';
+import { type ListItem, nameRange } from '../../storage/store/index.ts';
+import { leaderlessBound } from '../routing/operation.ts';
+import type { Conflict } from '../snapshot-reads/snapshot-methods.ts';
+import { SnapshotRead } from '../snapshot-reads/snapshot-read.ts';
+import type { SnapshotService } from '../snapshot-reads/snapshot-service.ts';
+import { type Coverage, type ListCall, ListCollector } from './list-collector.ts';
+import type { MergedPage } from './list-coverage.ts';
+import { ListMemory, PAGE_BYTES } from './list-memory.ts';
+import { ListObstacles } from './list-obstacles.ts';
+import { listMethod, PageReader } from './page-reader.ts';
 
 /** The timeout doubles after every second timeout, by which time more than one replica has been tried. */
 const RETRY: RetryPolicy = {

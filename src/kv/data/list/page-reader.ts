@@ -1,21 +1,21 @@
 /** Reads one shard's page of a list from a local replica, for this node or a peer. */
 
 import * as z from 'zod';
-import { readBarrier } from '../../../raft/index.js';
-import { NO_SLOTS } from '../../../shardctrl/index.js';
-import { rangeUpTo } from '../../api/data/key-range.js';
-import type { KeyRange } from '../../api/index.js';
-import { TurnBudget } from '../../api/turn-budget.js';
-import { awaitRangeUnlock } from '../../cluster/executor/locked-reads.js';
-import { hasReached, positionOf } from '../../cluster/replica/session-position.js';
-import { readState } from '../../cluster/replica/state-access.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { Semaphore } from '../../cluster/rpc/semaphore.js';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import { type KvStateMachine, type ListPage, type ListRequest, nameRange } from '../../storage/store/index.js';
-import { matcherOf } from '../snapshot-reads/snapshot-methods.js';
-import { isFresh, type SnapshotService } from '../snapshot-reads/snapshot-service.js';
-import { goneKeys } from './gone-keys.js';
+import { readBarrier } from '../../../raft/index.ts';
+import { NO_SLOTS } from '../../../shardctrl/index.ts';
+import { rangeUpTo } from '../../api/data/key-range.ts';
+import type { KeyRange } from '../../api/index.ts';
+import { TurnBudget } from '../../api/turn-budget.ts';
+import { awaitRangeUnlock } from '../../cluster/executor/locked-reads.ts';
+import { hasReached, positionOf } from '../../cluster/replica/session-position.ts';
+import { readState } from '../../cluster/replica/state-access.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { Semaphore } from '../../cluster/rpc/semaphore.ts';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
+import { type KvStateMachine, type ListPage, type ListRequest, nameRange } from '../../storage/store/index.ts';
+import { matcherOf } from '../snapshot-reads/snapshot-methods.ts';
+import { isFresh, type SnapshotService } from '../snapshot-reads/snapshot-service.ts';
+import { goneKeys } from './gone-keys.ts';
 
 /** Limit on concurrent page reads on this node, including those for peers. */
 const MAX_READS = 4;

@@ -2,7 +2,7 @@
  * Per-peer timeout for forwarded reads, extended after a slow response. With a fixed timeout, large values on a slow
  * link would be requested again and again until the link carried only duplicates.
  */
-import type { NodeId } from '../../../raft/index.js';
+import type { NodeId } from '../../../raft/index.ts';
 
 /** How long a slow response extends the timeout. */
 const WINDOW_MS = 10_000;

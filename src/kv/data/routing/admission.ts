@@ -6,8 +6,8 @@
  * each may therefore use only as much as remains free (the dynamic threshold of Choudhury and Hahne, 1998): one stalled
  * shard gets half of the capacity, two get a third each.
  */
-import type { GroupId } from '../../../raft/index.js';
-import { shardName } from '../../../shardctrl/index.js';
+import type { GroupId } from '../../../raft/index.ts';
+import { shardName } from '../../../shardctrl/index.ts';
 
 interface AdmissionLimits {
   readonly operations: number;

@@ -3,16 +3,16 @@
  * has an idempotency key.
  */
 
-import { SlotState, shardName } from '../../../shardctrl/index.js';
-import { isRefusal, refusalError } from '../../api/data/op-traits.js';
-import { isReserved } from '../../api/data/reserved-keys.js';
-import type { GetRequest } from '../../api/index.js';
-import type { Components } from '../../cluster/components.js';
-import type { LocalExecutor } from '../../cluster/executor/local-executor.js';
-import type { Rejection } from '../../cluster/executor/proposer.js';
-import { encodePositions, positionOf } from '../../cluster/replica/session-position.js';
-import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import { type CallResult, ERROR_BACKOFF_MS } from '../../cluster/rpc/rpc.js';
+import { SlotState, shardName } from '../../../shardctrl/index.ts';
+import { isRefusal, refusalError } from '../../api/data/op-traits.ts';
+import { isReserved } from '../../api/data/reserved-keys.ts';
+import type { GetRequest } from '../../api/index.ts';
+import type { Components } from '../../cluster/components.ts';
+import type { LocalExecutor } from '../../cluster/executor/local-executor.ts';
+import type { Rejection } from '../../cluster/executor/proposer.ts';
+import { encodePositions, positionOf } from '../../cluster/replica/session-position.ts';
+import { kvMachineOf } from '../../cluster/replica/state-access.ts';
+import { type CallResult, ERROR_BACKOFF_MS } from '../../cluster/rpc/rpc.ts';
 import {
   type Blocked,
   decodeLookup,
@@ -21,13 +21,13 @@ import {
   type KvResult,
   type LookupResult,
   type NotServing,
-} from '../../storage/store/index.js';
-import type { Attempt, AttemptOwner } from './attempt.js';
-import { decodeForwardReply, type ForwardReply } from './forward-codec.js';
-import type { LeaderSearch } from './leader-search.js';
-import type { Operation, WaitReason } from './operation.js';
-import { foundOutcome, txnOutcome, writeOutcome } from './outcomes.js';
-import type { PendingOperations } from './pending-operations.js';
+} from '../../storage/store/index.ts';
+import type { Attempt, AttemptOwner } from './attempt.ts';
+import { decodeForwardReply, type ForwardReply } from './forward-codec.ts';
+import type { LeaderSearch } from './leader-search.ts';
+import type { Operation, WaitReason } from './operation.ts';
+import { foundOutcome, txnOutcome, writeOutcome } from './outcomes.ts';
+import type { PendingOperations } from './pending-operations.ts';
 
 const IDEMPOTENCY_CONFLICT = 'the Idempotency-Key was used for another request on this key within the last 10 minutes';
 

@@ -5,13 +5,13 @@
  * An attempt of a write counts as possibly applied from its creation until its own result proves otherwise. Only this
  * class draws that conclusion, on which the difference between 503 and 504 rests.
  */
-import type { GroupId, NodeId, Replica } from '../../../raft/index.js';
-import { isRefusal } from '../../api/data/op-traits.js';
-import type { Span } from '../../api/telemetry/tracing.js';
-import type { KeyReadWaiter } from '../../cluster/executor/local-executor.js';
-import type { KeyWriteWaiter, Rejection } from '../../cluster/executor/proposer.js';
-import type { KvResult } from '../../storage/store/index.js';
-import type { Operation, WriteAttempt } from './operation.js';
+import type { GroupId, NodeId, Replica } from '../../../raft/index.ts';
+import { isRefusal } from '../../api/data/op-traits.ts';
+import type { Span } from '../../api/telemetry/tracing.ts';
+import type { KeyReadWaiter } from '../../cluster/executor/local-executor.ts';
+import type { KeyWriteWaiter, Rejection } from '../../cluster/executor/proposer.ts';
+import type { KvResult } from '../../storage/store/index.ts';
+import type { Operation, WriteAttempt } from './operation.ts';
 
 /** Results by which a shard declines a write without changing or recording anything. */
 const NOT_APPLIED: ReadonlySet<KvResult['kind']> = new Set(['not_serving', 'blocked', 'txn_invalid']);

@@ -2,15 +2,15 @@
  * Runs a batch as independent router operations, so that each is retried under the same rules as a single request.
  * By default, operations on one key run one after another. All others start together and share messages and log entries.
  */
-import type { Clock } from '../../../raft/index.js';
-import { ERRORS } from '../../api/errors.js';
-import type { KvOutcome, KvRequest, KvService } from '../../api/index.js';
-import { UNCOUNTED_BYTES, UNLIMITED } from '../../api/limits/allowance.js';
-import type { LocalExecutor } from '../../cluster/executor/local-executor.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
-import { BATCH_READ_BYTES, Bundler } from './bundle.js';
-import type { SharedBatch } from './operation.js';
-import type { Router } from './router.js';
+import type { Clock } from '../../../raft/index.ts';
+import { ERRORS } from '../../api/errors.ts';
+import type { KvOutcome, KvRequest, KvService } from '../../api/index.ts';
+import { UNCOUNTED_BYTES, UNLIMITED } from '../../api/limits/allowance.ts';
+import type { LocalExecutor } from '../../cluster/executor/local-executor.ts';
+import type { Rpc } from '../../cluster/rpc/rpc.ts';
+import { BATCH_READ_BYTES, Bundler } from './bundle.ts';
+import type { SharedBatch } from './operation.ts';
+import type { Router } from './router.ts';
 
 interface BatchOptions {
   readonly clock: Pick<Clock, 'monotonicMs'>;

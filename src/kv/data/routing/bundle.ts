@@ -5,13 +5,13 @@
  *
  *   request, reply := (length:u32le part)+
  */
-import type { GroupId, NodeId } from '../../../raft/index.js';
-import { decodeParts, encodeParts } from '../../api/format/parts.js';
-import type { Span } from '../../api/telemetry/tracing.js';
-import type { LocalExecutor } from '../../cluster/executor/local-executor.js';
-import type { CallResult, Handler, Reply, Rpc } from '../../cluster/rpc/rpc.js';
-import { Method } from '../../cluster/rpc/typed-rpc.js';
-import { UNKNOWN_REPLY } from './forward-codec.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
+import { decodeParts, encodeParts } from '../../api/format/parts.ts';
+import type { Span } from '../../api/telemetry/tracing.ts';
+import type { LocalExecutor } from '../../cluster/executor/local-executor.ts';
+import type { CallResult, Handler, Reply, Rpc } from '../../cluster/rpc/rpc.ts';
+import { Method } from '../../cluster/rpc/typed-rpc.ts';
+import { UNKNOWN_REPLY } from './forward-codec.ts';
 
 /** A batch stops reading once its values reach this size. */
 export const BATCH_READ_BYTES = 4 * 1_048_576;

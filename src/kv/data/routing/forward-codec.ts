@@ -10,10 +10,10 @@
  *                  | 2                                         outcome unknown
  *                  | 3 now:f64le                               past its deadline at this cluster time, not applied
  */
-import type { GroupId, NodeId } from '../../../raft/index.js';
-import { SLOT_COUNT } from '../../../shardctrl/index.js';
-import type { Rejection } from '../../cluster/executor/proposer.js';
-import { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from '../../storage/store/index.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
+import { SLOT_COUNT } from '../../../shardctrl/index.ts';
+import type { Rejection } from '../../cluster/executor/proposer.ts';
+import { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from '../../storage/store/index.ts';
 
 /**
  * A write's deadline travels in the command's timestamp, which every leader overwrites. A write without a deadline may

@@ -3,17 +3,17 @@
  * and the sender decides where to retry.
  */
 
-import { slotOfKey } from '../../../shardctrl/index.js';
-import type { Span } from '../../api/telemetry/tracing.js';
-import type { Components } from '../../cluster/components.js';
-import type { LocalExecutor } from '../../cluster/executor/local-executor.js';
-import { positionOf } from '../../cluster/replica/session-position.js';
-import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
-import type { Reply } from '../../cluster/rpc/rpc.js';
-import { Method } from '../../cluster/rpc/typed-rpc.js';
-import { encodeLookup, encodeResult } from '../../storage/store/index.js';
-import { bundleHandler } from './bundle.js';
+import { slotOfKey } from '../../../shardctrl/index.ts';
+import type { Span } from '../../api/telemetry/tracing.ts';
+import type { Components } from '../../cluster/components.ts';
+import type { LocalExecutor } from '../../cluster/executor/local-executor.ts';
+import { positionOf } from '../../cluster/replica/session-position.ts';
+import { kvMachineOf } from '../../cluster/replica/state-access.ts';
+import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.ts';
+import type { Reply } from '../../cluster/rpc/rpc.ts';
+import { Method } from '../../cluster/rpc/typed-rpc.ts';
+import { encodeLookup, encodeResult } from '../../storage/store/index.ts';
+import { bundleHandler } from './bundle.ts';
 import {
   decodeGetRequest,
   decodeWriteRequest,
@@ -21,7 +21,7 @@ import {
   encodeRejection,
   encodeResultReply,
   UNKNOWN_REPLY,
-} from './forward-codec.js';
+} from './forward-codec.ts';
 
 export interface ForwardServiceOptions extends Components<'host' | 'rpc' | 'maps' | 'clusterClock'> {
   readonly executor: LocalExecutor;

@@ -5,7 +5,7 @@
  * to its successor. Once one is promoted to the old generation, it keeps all later tables and their requests alive
  * until a major GC (measured: a quarter of all request allocations).
  */
-import type { Operation } from './operation.js';
+import type { Operation } from './operation.ts';
 
 export class InflightRequests {
   readonly #operations: Operation[] = [];

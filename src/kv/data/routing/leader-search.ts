@@ -2,9 +2,9 @@
  * Chooses the node to forward a write to. While a shard's leader is unknown, only one write at a time probes for it:
  * each probe carries its value, so probing with every waiting write would saturate the links.
  */
-import type { Clock, GroupId, NodeId } from '../../../raft/index.js';
-import type { LeaderCache } from '../../cluster/map/leader-cache.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { Clock, GroupId, NodeId } from '../../../raft/index.ts';
+import type { LeaderCache } from '../../cluster/map/leader-cache.ts';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
 
 /** Minimum interval between probes for one shard. */
 const PROBE_INTERVAL_MS = 15;

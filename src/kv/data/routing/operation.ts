@@ -1,8 +1,8 @@
 /** The state of one key request across its attempts, and the error it fails with if none of them succeeds. */
 
-import { type Clock, type GroupId, type NodeId, wallClockOffsetMs } from '../../../raft/index.js';
-import { shardName, slotOfKey } from '../../../shardctrl/index.js';
-import { valueBytesOf } from '../../api/data/op-traits.js';
+import { type Clock, type GroupId, type NodeId, wallClockOffsetMs } from '../../../raft/index.ts';
+import { shardName, slotOfKey } from '../../../shardctrl/index.ts';
+import { valueBytesOf } from '../../api/data/op-traits.ts';
 import type {
   ApiError,
   Idempotency,
@@ -11,11 +11,11 @@ import type {
   ReadMode,
   RequestContext,
   TxnOutcome,
-} from '../../api/index.js';
-import { MAX_STALENESS_MS } from '../../api/limits/cluster-limits.js';
-import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
-import { addsData, type TxnPart } from '../../storage/store/index.js';
-import type { Bundler } from './bundle.js';
+} from '../../api/index.ts';
+import { MAX_STALENESS_MS } from '../../api/limits/cluster-limits.ts';
+import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.ts';
+import { addsData, type TxnPart } from '../../storage/store/index.ts';
+import type { Bundler } from './bundle.ts';
 
 /** A transaction, routed like a write to its anchor key. */
 export interface RoutedTxn {

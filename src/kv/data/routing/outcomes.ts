@@ -1,8 +1,8 @@
 /** Converts state machine results to API outcomes. */
-import type { GroupId } from '../../../raft/index.js';
-import { shardName } from '../../../shardctrl/index.js';
-import type { KvOutcome, TxnOutcome } from '../../api/index.js';
-import type { Committed, KvRecord, WriteResult } from '../../storage/store/index.js';
+import type { GroupId } from '../../../raft/index.ts';
+import { shardName } from '../../../shardctrl/index.ts';
+import type { KvOutcome, TxnOutcome } from '../../api/index.ts';
+import type { Committed, KvRecord, WriteResult } from '../../storage/store/index.ts';
 
 export function writeOutcome(result: WriteResult, id: GroupId): KvOutcome {
   const shard = shardName(id);

@@ -1,12 +1,12 @@
 /** Holds the router's operations from admission to their outcome. One timer drives all retries and timeouts. */
-import type { GroupId, Timer } from '../../../raft/index.js';
-import type { ApiError } from '../../api/index.js';
-import { UNLIMITED } from '../../api/limits/allowance.js';
-import type { Components } from '../../cluster/components.js';
-import { Admission } from './admission.js';
-import type { Attempt } from './attempt.js';
-import { InflightRequests } from './inflight-requests.js';
-import type { Operation, Outcome, WaitReason } from './operation.js';
+import type { GroupId, Timer } from '../../../raft/index.ts';
+import type { ApiError } from '../../api/index.ts';
+import { UNLIMITED } from '../../api/limits/allowance.ts';
+import type { Components } from '../../cluster/components.ts';
+import { Admission } from './admission.ts';
+import type { Attempt } from './attempt.ts';
+import { InflightRequests } from './inflight-requests.ts';
+import type { Operation, Outcome, WaitReason } from './operation.ts';
 
 const SWEEP_MS = 20;
 const RETRY_MS = 20;

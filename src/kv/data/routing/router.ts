@@ -3,14 +3,14 @@
  * and outdated maps until the deadline. This module chooses where each attempt goes. See docs/design/routing.md.
  */
 
-import type { NodeId, Replica, ReplicaHost } from '../../../raft/index.js';
-import type { GetRequest, KvOutcome, KvRequest, RequestContext, TxnOutcome } from '../../api/index.js';
-import type { ShardOutages } from '../../cluster/outages/shard-outages.js';
-import type { StuckLock } from '../../cluster/outages/stuck-locks.js';
-import { hasReached } from '../../cluster/replica/session-position.js';
-import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
-import type { CallResult, Rpc } from '../../cluster/rpc/rpc.js';
-import { Method } from '../../cluster/rpc/typed-rpc.js';
+import type { NodeId, Replica, ReplicaHost } from '../../../raft/index.ts';
+import type { GetRequest, KvOutcome, KvRequest, RequestContext, TxnOutcome } from '../../api/index.ts';
+import type { ShardOutages } from '../../cluster/outages/shard-outages.ts';
+import type { StuckLock } from '../../cluster/outages/stuck-locks.ts';
+import { hasReached } from '../../cluster/replica/session-position.ts';
+import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.ts';
+import type { CallResult, Rpc } from '../../cluster/rpc/rpc.ts';
+import { Method } from '../../cluster/rpc/typed-rpc.ts';
 import {
   appendsOf,
   encodeCommand,
@@ -21,12 +21,12 @@ import {
   lockName,
   lockRange,
   logTailsOf,
-} from '../../storage/store/index.js';
-import { AdaptiveTimeout } from './adaptive-timeout.js';
-import { Attempt } from './attempt.js';
-import { AttemptHandler, type AttemptHandlerOptions } from './attempt-handler.js';
-import { encodeGetRequest, encodeWriteRequest } from './forward-codec.js';
-import { LeaderSearch } from './leader-search.js';
+} from '../../storage/store/index.ts';
+import { AdaptiveTimeout } from './adaptive-timeout.ts';
+import { Attempt } from './attempt.ts';
+import { AttemptHandler, type AttemptHandlerOptions } from './attempt-handler.ts';
+import { encodeGetRequest, encodeWriteRequest } from './forward-codec.ts';
+import { LeaderSearch } from './leader-search.ts';
 import {
   leaderlessBound,
   Operation,
@@ -37,8 +37,8 @@ import {
   sessionIndexOf,
   stalenessBound,
   type WaitReason,
-} from './operation.js';
-import { PendingOperations, type PendingOperationsOptions } from './pending-operations.js';
+} from './operation.ts';
+import { PendingOperations, type PendingOperationsOptions } from './pending-operations.ts';
 
 /** Keeps a forwarded call open past the deadline, so that the operation expires first and reports the cause. */
 const CALL_GRACE_MS = 100;

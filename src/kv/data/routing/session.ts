@@ -1,10 +1,10 @@
 /** Tracks what one request has seen: its session token, and the position of every replica that served it. */
 
-import { formatSessionToken, parseSessionToken, SessionVector } from '../../api/data/session-token.js';
-import type { Session } from '../../api/index.js';
-import { fail, ok, type Result } from '../../api/result.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import { encodePruned } from '../../cluster/replica/session-position.js';
+import { formatSessionToken, parseSessionToken, SessionVector } from '../../api/data/session-token.ts';
+import type { Session } from '../../api/index.ts';
+import { fail, ok, type Result } from '../../api/result.ts';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
+import { encodePruned } from '../../cluster/replica/session-position.ts';
 
 const NOTHING_SEEN = new SessionVector().encode();
 

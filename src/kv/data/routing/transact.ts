@@ -1,7 +1,7 @@
 /** Sends a transaction that can write to the leader of its anchor key, where it runs (see src/kv/data/txn). */
-import type { RequestContext, TxnOutcome, TxnRequest } from '../../api/index.js';
-import { keysOf } from '../../storage/store/index.js';
-import type { Router } from './router.js';
+import type { RequestContext, TxnOutcome, TxnRequest } from '../../api/index.ts';
+import { keysOf } from '../../storage/store/index.ts';
+import type { Router } from './router.ts';
 
 /** @param nowMs the cluster time, which ranks the transaction among those that wait for the same locks */
 export async function transact(

@@ -1,14 +1,14 @@
 /** Adds up the shards' estimates of the keys with some prefixes. See docs/design/redis.md. */
 
 import * as z from 'zod';
-import { readBarrier } from '../../../raft/index.js';
-import type { KeyEstimate, KvService } from '../../api/index.js';
-import { readState } from '../../cluster/replica/state-access.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { Retry } from '../../cluster/rpc/retry.js';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import { readShard } from './replica-reads.js';
-import type { SnapshotOptions } from './snapshot-service.js';
+import { readBarrier } from '../../../raft/index.ts';
+import type { KeyEstimate, KvService } from '../../api/index.ts';
+import { readState } from '../../cluster/replica/state-access.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { Retry } from '../../cluster/rpc/retry.ts';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
+import { readShard } from './replica-reads.ts';
+import type { SnapshotOptions } from './snapshot-service.ts';
 
 const estimate = z.object({ keys: z.number(), expiring: z.number(), ttlSumMs: z.number() });
 const estimateMethod = defineMethod(

@@ -1,11 +1,11 @@
 /** Chooses the replicas from which lists and read-only transactions read, and describes their failures. */
-import type { GroupId, NodeId, Replica } from '../../../raft/index.js';
-import { shardName } from '../../../shardctrl/index.js';
-import type { ApiError } from '../../api/index.js';
-import type { Deadline } from '../../cluster/rpc/deadline.js';
-import type { Retry } from '../../cluster/rpc/retry.js';
-import type { RpcMethod } from '../../cluster/rpc/typed-rpc.js';
-import type { SnapshotOptions } from './snapshot-service.js';
+import type { GroupId, NodeId, Replica } from '../../../raft/index.ts';
+import { shardName } from '../../../shardctrl/index.ts';
+import type { ApiError } from '../../api/index.ts';
+import type { Deadline } from '../../cluster/rpc/deadline.ts';
+import type { Retry } from '../../cluster/rpc/retry.ts';
+import type { RpcMethod } from '../../cluster/rpc/typed-rpc.ts';
+import type { SnapshotOptions } from './snapshot-service.ts';
 
 /**
  * Makes one attempt to read a shard. Resolves to the response and its node, or to null.

@@ -1,11 +1,11 @@
 /** Reserves keys on their leaders for a writer that keeps losing to others. See docs/design/redis.md. */
-import { slotOfKey } from '../../../shardctrl/index.js';
-import type { KeyReservation, RequestContext, ReserveRequest } from '../../api/index.js';
-import { MAX_RESERVATION_MS } from '../../cluster/executor/held-writes.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { lockName } from '../../storage/store/index.js';
-import { snapshotMethods } from './snapshot-methods.js';
-import type { SnapshotOptions } from './snapshot-service.js';
+import { slotOfKey } from '../../../shardctrl/index.ts';
+import type { KeyReservation, RequestContext, ReserveRequest } from '../../api/index.ts';
+import { MAX_RESERVATION_MS } from '../../cluster/executor/held-writes.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { lockName } from '../../storage/store/index.ts';
+import { snapshotMethods } from './snapshot-methods.ts';
+import type { SnapshotOptions } from './snapshot-service.ts';
 
 /** Never fails: a leader that does not respond in time is passed over, and the write may then conflict again. */
 export async function reserve(

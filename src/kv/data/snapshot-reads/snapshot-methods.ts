@@ -1,9 +1,9 @@
 /** The RPC methods that confirm snapshot reads and set write barriers. Property names are part of the peer protocol. */
 import * as z from 'zod';
-import { BARRIER_SCOPES, type KeyMatcher } from '../../cluster/executor/held-writes.js';
-import { slots } from '../../cluster/replica/shard-methods.js';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import { isInRanges } from '../../storage/store/index.js';
+import { BARRIER_SCOPES, type KeyMatcher } from '../../cluster/executor/held-writes.ts';
+import { slots } from '../../cluster/replica/shard-methods.ts';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
+import { isInRanges } from '../../storage/store/index.ts';
 
 const range = z.object({ start: z.string(), end: z.string() });
 /** A range or a set of keys, in the form of `LockKey.name`. A set can have further ranges from feature level 5 on. */

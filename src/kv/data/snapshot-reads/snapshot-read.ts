@@ -3,13 +3,13 @@
  * caller reads each shard, calls `confirm` once all have responded, and after a conflict calls `prepareRetry` and reads
  * again. See docs/design/snapshot-reads.md.
  */
-import type { GroupId, NodeId } from '../../../raft/index.js';
-import type { SlotRanges } from '../../../shardctrl/index.js';
-import type { BarrierScope } from '../../cluster/executor/held-writes.js';
-import type { Deadline } from '../../cluster/rpc/deadline.js';
-import type { Retry } from '../../cluster/rpc/retry.js';
-import { type Conflict, type Selection, snapshotMethods, type Verdict } from './snapshot-methods.js';
-import type { SnapshotService } from './snapshot-service.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
+import type { SlotRanges } from '../../../shardctrl/index.ts';
+import type { BarrierScope } from '../../cluster/executor/held-writes.ts';
+import type { Deadline } from '../../cluster/rpc/deadline.ts';
+import type { Retry } from '../../cluster/rpc/retry.ts';
+import { type Conflict, type Selection, snapshotMethods, type Verdict } from './snapshot-methods.ts';
+import type { SnapshotService } from './snapshot-service.ts';
 
 /** A read sets a write barrier after this many failed rounds. The first may only have found a follower behind. */
 const ROUNDS_BEFORE_BARRIER = 3;

@@ -6,19 +6,19 @@ import {
   type ReplicaHost,
   readBarrier,
   type Timer,
-} from '../../../raft/index.js';
-import type { HeldWrites, KeyMatcher } from '../../cluster/executor/held-writes.js';
-import type { LeaderCache } from '../../cluster/map/leader-cache.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { ShardOutages } from '../../cluster/outages/shard-outages.js';
-import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
-import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
-import { delay, withTimeout } from '../../cluster/rpc/waiting.js';
-import type { ClusterClock } from '../../cluster/time/cluster-clock.js';
-import { type KvStateMachine, lockKey, type Prepared } from '../../storage/store/index.js';
-import { type Conflict, matcherOf, snapshotMethods, type Verdict } from './snapshot-methods.js';
+} from '../../../raft/index.ts';
+import type { HeldWrites, KeyMatcher } from '../../cluster/executor/held-writes.ts';
+import type { LeaderCache } from '../../cluster/map/leader-cache.ts';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
+import type { ShardOutages } from '../../cluster/outages/shard-outages.ts';
+import { kvMachineOf } from '../../cluster/replica/state-access.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import type { Rpc } from '../../cluster/rpc/rpc.ts';
+import type { RequestOf } from '../../cluster/rpc/typed-rpc.ts';
+import { delay, withTimeout } from '../../cluster/rpc/waiting.ts';
+import type { ClusterClock } from '../../cluster/time/cluster-clock.ts';
+import { type KvStateMachine, lockKey, type Prepared } from '../../storage/store/index.ts';
+import { type Conflict, matcherOf, snapshotMethods, type Verdict } from './snapshot-methods.ts';
 
 /** A replica stops recording its changes when its last read has ended at least this long ago. */
 const IDLE_MS = 5_000;

@@ -3,8 +3,8 @@
  * shards. Transactions share a commit only if their plans are equal, so that no transaction waits for a key or a shard
  * that only another one needs. A plan affects latency and never correctness: the shards check every lock themselves.
  */
-import type { GroupId } from '../../../raft/index.js';
-import type { KeyState } from './obstacles.js';
+import type { GroupId } from '../../../raft/index.ts';
+import type { KeyState } from './obstacles.ts';
 
 export interface CommitPlan {
   /** The shard whose leader coordinates the commit, and whose log records the decision. */

@@ -6,13 +6,13 @@
  * There is one queue for each `CommitPlan`. A transaction starts at once if its queue is idle. Otherwise it waits, and
  * shares the queue's next commit with the other transactions that have arrived meanwhile.
  */
-import type { Clock } from '../../../raft/index.js';
-import { slotOfKey } from '../../../shardctrl/index.js';
-import { valueBytesOf } from '../../api/data/op-traits.js';
-import { withTimeout } from '../../cluster/rpc/waiting.js';
-import { appendsOf, type TxnPart } from '../../storage/store/index.js';
-import type { CommitPlan } from './commit-plan.js';
-import type { Member } from './shared-commit.js';
+import type { Clock } from '../../../raft/index.ts';
+import { slotOfKey } from '../../../shardctrl/index.ts';
+import { valueBytesOf } from '../../api/data/op-traits.ts';
+import { withTimeout } from '../../cluster/rpc/waiting.ts';
+import { appendsOf, type TxnPart } from '../../storage/store/index.ts';
+import type { CommitPlan } from './commit-plan.ts';
+import type { Member } from './shared-commit.ts';
 
 const MAX_MEMBERS = 128;
 /**

@@ -9,12 +9,12 @@
  * A result of `blocked` means that nothing was applied. The router that sent the transaction then retries it until the
  * request's deadline. See docs/design/transactions.md.
  */
-import type { GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
-import { inSpan, type Span } from '../../api/telemetry/tracing.js';
-import type { KeyMatcher } from '../../cluster/executor/held-writes.js';
-import type { TxnCoordinator } from '../../cluster/executor/local-executor.js';
-import type { KeyWriteWaiter } from '../../cluster/executor/proposer.js';
-import { kvMachineOf, readState } from '../../cluster/replica/state-access.js';
+import type { GroupId, Replica, ReplicaHost } from '../../../raft/index.ts';
+import { inSpan, type Span } from '../../api/telemetry/tracing.ts';
+import type { KeyMatcher } from '../../cluster/executor/held-writes.ts';
+import type { TxnCoordinator } from '../../cluster/executor/local-executor.ts';
+import type { KeyWriteWaiter } from '../../cluster/executor/proposer.ts';
+import { kvMachineOf, readState } from '../../cluster/replica/state-access.ts';
 import {
   hasSmallRanges,
   isRefutable,
@@ -23,14 +23,14 @@ import {
   type TxnId,
   type TxnPart,
   txnName,
-} from '../../storage/store/index.js';
-import { type CommitPlan, planCommit } from './commit-plan.js';
-import { CommitQueues, mayShare } from './commit-queues.js';
-import { BusyKeys, SlowShards } from './obstacles.js';
-import { LEADERSHIP_LOST, MAX_UNFINISHED_BYTES, type Proposed, seemsRefuted } from './participant.js';
-import { type Member, type MemberResult, SharedCommit, type SharedCommitServices } from './shared-commit.js';
-import { type Locking, SoloCommit } from './solo-commit.js';
-import { Transaction } from './transaction.js';
+} from '../../storage/store/index.ts';
+import { type CommitPlan, planCommit } from './commit-plan.ts';
+import { CommitQueues, mayShare } from './commit-queues.ts';
+import { BusyKeys, SlowShards } from './obstacles.ts';
+import { LEADERSHIP_LOST, MAX_UNFINISHED_BYTES, type Proposed, seemsRefuted } from './participant.ts';
+import { type Member, type MemberResult, SharedCommit, type SharedCommitServices } from './shared-commit.ts';
+import { type Locking, SoloCommit } from './solo-commit.ts';
+import { Transaction } from './transaction.ts';
 
 /** Limit on the transactions across shards that this node coordinates at once. */
 const MAX_RUNNING = 4_096;

@@ -3,13 +3,13 @@
  * it. A participant keeps its keys locked until it has applied the outcome, so this file also tracks which participants
  * have confirmed a commit.
  */
-import type { GroupId } from '../../../raft/index.js';
-import { shardName } from '../../../shardctrl/index.js';
-import { inSpan, type Span } from '../../api/telemetry/tracing.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { Decision, TxnId } from '../../storage/store/index.js';
-import type { Command } from './participant.js';
-import type { RemoteShards } from './txn-rpc.js';
+import type { GroupId } from '../../../raft/index.ts';
+import { shardName } from '../../../shardctrl/index.ts';
+import { inSpan, type Span } from '../../api/telemetry/tracing.ts';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
+import type { Decision, TxnId } from '../../storage/store/index.ts';
+import type { Command } from './participant.ts';
+import type { RemoteShards } from './txn-rpc.ts';
 
 interface FinisherOptions {
   readonly remote: RemoteShards;

@@ -3,7 +3,7 @@
  * where a transaction waits, and which transactions share a commit. Outdated information only costs time.
  */
 import { LRUCache } from 'lru-cache';
-import type { Clock, GroupId } from '../../../raft/index.js';
+import type { Clock, GroupId } from '../../../raft/index.ts';
 
 /** A key is forgotten this long after its last conflict. */
 const BUSY_MS = 2_000;

@@ -4,15 +4,15 @@
  * *confirmation* follows: a second call that checks that the part's keys have not changed since they were read.
  */
 import * as z from 'zod';
-import { type Replica, readBarrier } from '../../../raft/index.js';
-import { SlotState } from '../../../shardctrl/index.js';
-import { awaitUnlock } from '../../cluster/executor/locked-reads.js';
-import { countReads, type RequestCounter } from '../../cluster/executor/request-counter.js';
-import { positionOf } from '../../cluster/replica/session-position.js';
-import { readState } from '../../cluster/replica/state-access.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { Semaphore } from '../../cluster/rpc/semaphore.js';
-import { defineMethod, Method, type RequestOf } from '../../cluster/rpc/typed-rpc.js';
+import { type Replica, readBarrier } from '../../../raft/index.ts';
+import { SlotState } from '../../../shardctrl/index.ts';
+import { awaitUnlock } from '../../cluster/executor/locked-reads.ts';
+import { countReads, type RequestCounter } from '../../cluster/executor/request-counter.ts';
+import { positionOf } from '../../cluster/replica/session-position.ts';
+import { readState } from '../../cluster/replica/state-access.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { Semaphore } from '../../cluster/rpc/semaphore.ts';
+import { defineMethod, Method, type RequestOf } from '../../cluster/rpc/typed-rpc.ts';
 import {
   decodePart,
   isInRanges,
@@ -24,10 +24,10 @@ import {
   type Prepared,
   type ReadPart,
   type TxnPart,
-} from '../../storage/store/index.js';
-import { bytes } from '../list/page-reader.js';
-import { isFresh, type SnapshotService } from '../snapshot-reads/snapshot-service.js';
-import { MAX_RANGE_READS } from './participant.js';
+} from '../../storage/store/index.ts';
+import { bytes } from '../list/page-reader.ts';
+import { isFresh, type SnapshotService } from '../snapshot-reads/snapshot-service.ts';
+import { MAX_RANGE_READS } from './participant.ts';
 
 const responseSchema = z.discriminatedUnion('kind', [
   z.object({

@@ -7,14 +7,14 @@
  * for each of the commit's transactions, its *members*. A member is identified by its position in that list, and its
  * part is null if the member has nothing to do on the shard. The *home* is the shard whose log decides the commit.
  */
-import type { Clock, Replica, ReplicaHost } from '../../../raft/index.js';
-import type { HeldWrites } from '../../cluster/executor/held-writes.js';
-import { LOCK_WAIT_MS, type LockQueues, type LockRequest, waitBudgetMs } from '../../cluster/executor/lock-queue.js';
-import type { KeyWriteWaiter, Proposer, Rejection } from '../../cluster/executor/proposer.js';
-import { countWrites, type RequestCounter } from '../../cluster/executor/request-counter.js';
-import { kvMachineOf, readState, readStateSync } from '../../cluster/replica/state-access.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { Semaphore } from '../../cluster/rpc/semaphore.js';
+import type { Clock, Replica, ReplicaHost } from '../../../raft/index.ts';
+import type { HeldWrites } from '../../cluster/executor/held-writes.ts';
+import { LOCK_WAIT_MS, type LockQueues, type LockRequest, waitBudgetMs } from '../../cluster/executor/lock-queue.ts';
+import type { KeyWriteWaiter, Proposer, Rejection } from '../../cluster/executor/proposer.ts';
+import { countWrites, type RequestCounter } from '../../cluster/executor/request-counter.ts';
+import { kvMachineOf, readState, readStateSync } from '../../cluster/replica/state-access.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { Semaphore } from '../../cluster/rpc/semaphore.ts';
 import {
   awaitedKeysOf,
   type Blocked,
@@ -34,7 +34,7 @@ import {
   type TxnPart,
   traitsOf,
   type Vote,
-} from '../../storage/store/index.js';
+} from '../../storage/store/index.ts';
 
 /** Every replica holds its shard's unfinished transactions in memory. Above this size, the shard takes no new locks. */
 export const MAX_UNFINISHED_BYTES = 32 * 1024 * 1024;

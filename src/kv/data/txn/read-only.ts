@@ -9,7 +9,7 @@
  * An idempotency key is ignored, because a repeat can simply read again. See docs/design/snapshot-reads.md.
  */
 
-import type { GroupId } from '../../../raft/index.js';
+import type { GroupId } from '../../../raft/index.ts';
 import {
   ALL_SLOTS,
   NO_SLOTS,
@@ -18,8 +18,8 @@ import {
   slotOfKey,
   slotsOf,
   unionSlots,
-} from '../../../shardctrl/index.js';
-import { slotOfRange } from '../../api/data/key-range.js';
+} from '../../../shardctrl/index.ts';
+import { slotOfRange } from '../../api/data/key-range.ts';
 import type {
   ApiError,
   KeyRange,
@@ -28,10 +28,10 @@ import type {
   RequestContext,
   TxnOutcome,
   TxnRequest,
-} from '../../api/index.js';
-import { MAX_NARROW_TXN_KEYS, MAX_TXN_KEYS, MAX_TXN_RESULT_BYTES } from '../../api/limits/cluster-limits.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { Retry, type RetryPolicy } from '../../cluster/rpc/retry.js';
+} from '../../api/index.ts';
+import { MAX_NARROW_TXN_KEYS, MAX_TXN_KEYS, MAX_TXN_RESULT_BYTES } from '../../api/limits/cluster-limits.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { Retry, type RetryPolicy } from '../../cluster/rpc/retry.ts';
 import {
   allHold,
   conclude,
@@ -46,13 +46,13 @@ import {
   type StepResult,
   split,
   type TxnPart,
-} from '../../storage/store/index.js';
-import { lockedError, overdueError } from '../routing/operation.js';
-import { conflictError, readShard, unavailableError } from '../snapshot-reads/replica-reads.js';
-import type { Conflict, Selection } from '../snapshot-reads/snapshot-methods.js';
-import { SnapshotRead } from '../snapshot-reads/snapshot-read.js';
-import type { SnapshotService } from '../snapshot-reads/snapshot-service.js';
-import { type PartRequest, type PartResponse, readPartMethod } from './part-reader.js';
+} from '../../storage/store/index.ts';
+import { lockedError, overdueError } from '../routing/operation.ts';
+import { conflictError, readShard, unavailableError } from '../snapshot-reads/replica-reads.ts';
+import type { Conflict, Selection } from '../snapshot-reads/snapshot-methods.ts';
+import { SnapshotRead } from '../snapshot-reads/snapshot-read.ts';
+import type { SnapshotService } from '../snapshot-reads/snapshot-service.ts';
+import { type PartRequest, type PartResponse, readPartMethod } from './part-reader.ts';
 
 /**
  * A call that times out may have met a slow replica, so the next call tries another replica with the same timeout. If

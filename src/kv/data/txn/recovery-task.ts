@@ -7,10 +7,10 @@
  * - As a *participant*, which has locked keys for an attempt (a *prepared part*), the shard asks the home for the
  *   outcome if the locks have become old.
  */
-import type { LedShard, MaintenanceTask } from '../../cluster/tasks/shard-maintenance.js';
-import type { Prepared, TxnId } from '../../storage/store/index.js';
-import type { Coordinator, CoordinatorOptions } from './coordinator.js';
-import { finishCommand } from './finisher.js';
+import type { LedShard, MaintenanceTask } from '../../cluster/tasks/shard-maintenance.ts';
+import type { Prepared, TxnId } from '../../storage/store/index.ts';
+import type { Coordinator, CoordinatorOptions } from './coordinator.ts';
+import { finishCommand } from './finisher.ts';
 
 /** How long a participant holds a lock before it asks the home for the outcome, and between further requests. */
 const RESOLVE_AFTER_MS = 1_000;

@@ -12,11 +12,11 @@
  * Only this object ever proposes the attempt's `txn_commit`. As long as it has not done so, nothing can have committed,
  * and it may tell the other shards to abort.
  */
-import { type Clock, type GroupId, type Replica, readBarrier } from '../../../raft/index.js';
-import { shardName } from '../../../shardctrl/index.js';
-import type { TxnOp } from '../../api/data/keys.js';
-import type { Span } from '../../api/telemetry/tracing.js';
-import { withTimeout } from '../../cluster/rpc/waiting.js';
+import { type Clock, type GroupId, type Replica, readBarrier } from '../../../raft/index.ts';
+import { shardName } from '../../../shardctrl/index.ts';
+import type { TxnOp } from '../../api/data/keys.ts';
+import type { Span } from '../../api/telemetry/tracing.ts';
+import { withTimeout } from '../../cluster/rpc/waiting.ts';
 import {
   type Committed,
   conclude,
@@ -33,12 +33,12 @@ import {
   type TxnPart,
   traitsOfAll,
   type Verdict,
-} from '../../storage/store/index.js';
-import type { CommitPlan } from './commit-plan.js';
-import type { BusyKeys, SlowShards } from './obstacles.js';
-import { type Command, LEADERSHIP_LOST, type Proposed } from './participant.js';
-import type { CommitServices } from './solo-commit.js';
-import type { Transaction } from './transaction.js';
+} from '../../storage/store/index.ts';
+import type { CommitPlan } from './commit-plan.ts';
+import type { BusyKeys, SlowShards } from './obstacles.ts';
+import { type Command, LEADERSHIP_LOST, type Proposed } from './participant.ts';
+import type { CommitServices } from './solo-commit.ts';
+import type { Transaction } from './transaction.ts';
 
 /** Limits on the values in one vote and in all votes, which become part of the home's log entry. */
 const MAX_VOTE_BYTES = 256 * 1024;

@@ -13,10 +13,10 @@
  * have committed, and it may tell the other shards to abort.
  */
 
-import type { GroupId } from '../../../raft/index.js';
-import { type LogPosition, shardName } from '../../../shardctrl/index.js';
-import { inSpan, type Span } from '../../api/telemetry/tracing.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { GroupId } from '../../../raft/index.ts';
+import { type LogPosition, shardName } from '../../../shardctrl/index.ts';
+import { inSpan, type Span } from '../../api/telemetry/tracing.ts';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
 import {
   allHold,
   type Blocked,
@@ -30,11 +30,11 @@ import {
   type Vote,
   type WrittenPart,
   writtenNames,
-} from '../../storage/store/index.js';
-import type { Finisher } from './finisher.js';
-import { LEADERSHIP_LOST, type Participant, type Proposed } from './participant.js';
-import type { Transaction } from './transaction.js';
-import type { RemoteShards } from './txn-rpc.js';
+} from '../../storage/store/index.ts';
+import type { Finisher } from './finisher.ts';
+import { LEADERSHIP_LOST, type Participant, type Proposed } from './participant.ts';
+import type { Transaction } from './transaction.ts';
+import type { RemoteShards } from './txn-rpc.ts';
 
 /**
  * `parallel` locks all shards at once, and fails if any key is locked. `ordered` waits for the locks on one shard after

@@ -2,15 +2,15 @@
  * The state of one transaction on the node that coordinates it, from its arrival to its response. It outlives the
  * attempts to commit, and ensures that no attempt commits after the transaction was reported as not applied.
  */
-import type { Clock, GroupId, Replica, Timer } from '../../../raft/index.js';
-import { ALL_SLOTS, slotOfKey } from '../../../shardctrl/index.js';
-import { slotOfRange } from '../../api/data/key-range.js';
-import type { KeyRange } from '../../api/index.js';
-import type { Span } from '../../api/telemetry/tracing.js';
-import { waitBudgetMs } from '../../cluster/executor/lock-queue.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import { MAX_REQUEST_AGE_MS, trackAge } from '../../cluster/rpc/deadline.js';
+import type { Clock, GroupId, Replica, Timer } from '../../../raft/index.ts';
+import { ALL_SLOTS, slotOfKey } from '../../../shardctrl/index.ts';
+import { slotOfRange } from '../../api/data/key-range.ts';
+import type { KeyRange } from '../../api/index.ts';
+import type { Span } from '../../api/telemetry/tracing.ts';
+import { waitBudgetMs } from '../../cluster/executor/lock-queue.ts';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
+import { kvMachineOf } from '../../cluster/replica/state-access.ts';
+import { MAX_REQUEST_AGE_MS, trackAge } from '../../cluster/rpc/deadline.ts';
 import {
   type Blocked,
   keysOf,
@@ -19,7 +19,7 @@ import {
   type ShardPart,
   split,
   type TxnPart,
-} from '../../storage/store/index.js';
+} from '../../storage/store/index.ts';
 
 export class Transaction {
   /** The local leader of the shard that serves the anchor. That shard's log decides the transaction. */

@@ -12,21 +12,21 @@
  * The only call in the other direction is `BeforePart`, a hook that `Participant` runs before it evaluates a part.
  * Separately, `RecoveryTask` completes the transactions whose coordinator has failed.
  */
-import type { Clock, ReplicaHost } from '../../../raft/index.js';
-import type { HeldWrites } from '../../cluster/executor/held-writes.js';
-import type { LockQueues } from '../../cluster/executor/lock-queue.js';
-import type { Proposer } from '../../cluster/executor/proposer.js';
-import type { RequestCounter } from '../../cluster/executor/request-counter.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { ShardOutages } from '../../cluster/outages/shard-outages.js';
-import type { ShardClient } from '../../cluster/replica/shard-client.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
-import type { ClusterClock } from '../../cluster/time/cluster-clock.js';
-import { Coordinator } from './coordinator.js';
-import { Finisher } from './finisher.js';
-import { type BeforePart, Participant } from './participant.js';
-import { RecoveryTask } from './recovery-task.js';
-import { RemoteShards, serveTxnCommands } from './txn-rpc.js';
+import type { Clock, ReplicaHost } from '../../../raft/index.ts';
+import type { HeldWrites } from '../../cluster/executor/held-writes.ts';
+import type { LockQueues } from '../../cluster/executor/lock-queue.ts';
+import type { Proposer } from '../../cluster/executor/proposer.ts';
+import type { RequestCounter } from '../../cluster/executor/request-counter.ts';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
+import type { ShardOutages } from '../../cluster/outages/shard-outages.ts';
+import type { ShardClient } from '../../cluster/replica/shard-client.ts';
+import type { Rpc } from '../../cluster/rpc/rpc.ts';
+import type { ClusterClock } from '../../cluster/time/cluster-clock.ts';
+import { Coordinator } from './coordinator.ts';
+import { Finisher } from './finisher.ts';
+import { type BeforePart, Participant } from './participant.ts';
+import { RecoveryTask } from './recovery-task.ts';
+import { RemoteShards, serveTxnCommands } from './txn-rpc.ts';
 
 interface TransactionsOptions {
   readonly clock: Clock;

@@ -3,15 +3,15 @@
  * `serveTxnCommands` receives them. Every command is safe to repeat, so a call is retried through leader changes.
  */
 import * as z from 'zod';
-import type { GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
-import { CONTROLLER_GROUP, ShardUnavailable } from '../../../shardctrl/index.js';
-import { keysInRanges } from '../../api/data/range-tally.js';
-import type { Span } from '../../api/telemetry/tracing.js';
-import { defineLeaderMethod } from '../../cluster/map/leader-call.js';
-import type { ShardOutages } from '../../cluster/outages/shard-outages.js';
-import type { ShardClient } from '../../cluster/replica/shard-client.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
-import { Method } from '../../cluster/rpc/typed-rpc.js';
+import type { GroupId, Replica, ReplicaHost } from '../../../raft/index.ts';
+import { CONTROLLER_GROUP, ShardUnavailable } from '../../../shardctrl/index.ts';
+import { keysInRanges } from '../../api/data/range-tally.ts';
+import type { Span } from '../../api/telemetry/tracing.ts';
+import { defineLeaderMethod } from '../../cluster/map/leader-call.ts';
+import type { ShardOutages } from '../../cluster/outages/shard-outages.ts';
+import type { ShardClient } from '../../cluster/replica/shard-client.ts';
+import type { Rpc } from '../../cluster/rpc/rpc.ts';
+import { Method } from '../../cluster/rpc/typed-rpc.ts';
 import {
   type Blocked,
   decodeCommand,
@@ -21,8 +21,8 @@ import {
   type KvResult,
   LOCKED,
   type TxnId,
-} from '../../storage/store/index.js';
-import { type Command, lastingRejection, type Participant, type Proposed } from './participant.js';
+} from '../../storage/store/index.ts';
+import { type Command, lastingRejection, type Participant, type Proposed } from './participant.ts';
 
 /**
  * The timeout of a call, which is enough for a lock wait and a commit, or for an election. It is kept short because the

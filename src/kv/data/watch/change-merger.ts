@@ -4,18 +4,18 @@
  * A prefix watch reads all shards, and passes an `arrived` marker only once it has read the source up to the freeze. A
  * watch of a key or a hash tag reads one shard, and jumps to the next at a `departed` marker.
  */
-import type { GroupId } from '../../../raft/index.js';
-import type { LogPosition } from '../../../shardctrl/index.js';
-import type { ApiError, WatchFilter } from '../../api/index.js';
-import type { Reservation } from '../../api/limits/allowance.js';
-import { Signal } from '../../api/signal.js';
-import type { TurnBudget } from '../../api/turn-budget.js';
-import { type Cursor, endOfEntry, isAfter, type Position } from '../../api/watch/watch-cursor.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { HistoryEvent } from '../../storage/store/index.js';
-import type { EventQueue } from './event-queue.js';
-import type { Delivery, Reader, ShardFeed, ShardFeeds } from './shard-feed.js';
-import { alignWithMap, historyEndOf } from './start-point.js';
+import type { GroupId } from '../../../raft/index.ts';
+import type { LogPosition } from '../../../shardctrl/index.ts';
+import type { ApiError, WatchFilter } from '../../api/index.ts';
+import type { Reservation } from '../../api/limits/allowance.ts';
+import { Signal } from '../../api/signal.ts';
+import type { TurnBudget } from '../../api/turn-budget.ts';
+import { type Cursor, endOfEntry, isAfter, type Position } from '../../api/watch/watch-cursor.ts';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
+import type { HistoryEvent } from '../../storage/store/index.ts';
+import type { EventQueue } from './event-queue.ts';
+import type { Delivery, Reader, ShardFeed, ShardFeeds } from './shard-feed.ts';
+import { alignWithMap, historyEndOf } from './start-point.ts';
 
 /** The largest page that a watcher keeps in memory while it waits for its client. */
 const HELD_PAGE_BYTES = 128 * 1024;

@@ -1,9 +1,9 @@
 /** Buffers a watcher's encoded events until its connection takes them. Producers pause while it is full. */
 
-import type { WatchEvent } from '../../api/index.js';
-import type { Reservation } from '../../api/limits/allowance.js';
-import { Signal } from '../../api/signal.js';
-import type { TurnBudget } from '../../api/turn-budget.js';
+import type { WatchEvent } from '../../api/index.ts';
+import type { Reservation } from '../../api/limits/allowance.ts';
+import { Signal } from '../../api/signal.ts';
+import type { TurnBudget } from '../../api/turn-budget.ts';
 
 const FULL_CHARS = 64 * 1024;
 /** Memory is held in steps of this size, so that most events need no accounting. */

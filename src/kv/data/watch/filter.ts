@@ -1,8 +1,8 @@
 /** Decides which events concern which watchers. */
 
-import { containsSlot, slotOfKey } from '../../../shardctrl/index.js';
-import type { WatchFilter } from '../../api/index.js';
-import type { HistoryEvent } from '../../storage/store/index.js';
+import { containsSlot, slotOfKey } from '../../../shardctrl/index.ts';
+import type { WatchFilter } from '../../api/index.ts';
+import type { HistoryEvent } from '../../storage/store/index.ts';
 
 type Marker = Exclude<HistoryEvent, { readonly key: Buffer }>;
 

@@ -1,19 +1,19 @@
 /** Sends a watch's requests to a replica that can serve them, preferably the local one unless it is degraded. */
 
-import type { GroupId, NodeId } from '../../../raft/index.js';
-import { isFormed, shardName } from '../../../shardctrl/index.js';
-import type { KeyRange } from '../../api/index.js';
-import { OVERLOADS } from '../../api/limits/allowance.js';
-import { type Failure, ok, type Result } from '../../api/result.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { ShardOutages } from '../../cluster/outages/shard-outages.js';
-import type { NodeHealth } from '../../cluster/peers/node-health.js';
-import type { Deadline } from '../../cluster/rpc/deadline.js';
-import { Retry, type RetryOptions, type RetryPolicy } from '../../cluster/rpc/retry.js';
-import { Semaphore } from '../../cluster/rpc/semaphore.js';
-import { delay } from '../../cluster/rpc/waiting.js';
-import type { Retention } from './retention.js';
-import { type HistoryPage, type Sample, type ViewPage, watchMethods } from './watch-methods.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
+import { isFormed, shardName } from '../../../shardctrl/index.ts';
+import type { KeyRange } from '../../api/index.ts';
+import { OVERLOADS } from '../../api/limits/allowance.ts';
+import { type Failure, ok, type Result } from '../../api/result.ts';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
+import type { ShardOutages } from '../../cluster/outages/shard-outages.ts';
+import type { NodeHealth } from '../../cluster/peers/node-health.ts';
+import type { Deadline } from '../../cluster/rpc/deadline.ts';
+import { Retry, type RetryOptions, type RetryPolicy } from '../../cluster/rpc/retry.ts';
+import { Semaphore } from '../../cluster/rpc/semaphore.ts';
+import { delay } from '../../cluster/rpc/waiting.ts';
+import type { Retention } from './retention.ts';
+import { type HistoryPage, type Sample, type ViewPage, watchMethods } from './watch-methods.ts';
 
 /** An attempt asks each replica in turn. */
 const RETRY: RetryPolicy = { delayMs: 50, attemptMs: (timeouts) => Math.min(1_000 * (timeouts + 1), 4_000) };

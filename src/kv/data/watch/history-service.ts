@@ -1,17 +1,17 @@
 /** The replica's side of a watch: serves history, samples and pinned records to this node and its peers. */
 
-import { type GroupId, type Replica, type ReplicaHost, readBarrier } from '../../../raft/index.js';
-import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
-import type { Components } from '../../cluster/components.js';
-import { awaitRangeUnlock } from '../../cluster/executor/locked-reads.js';
-import type { PinnedViews } from '../../cluster/replica/pinned-views.js';
-import { kvMachineOf, readState } from '../../cluster/replica/state-access.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
-import { awaitApplied } from '../../cluster/rpc/waiting.js';
-import type { PinnedRecords } from '../../storage/store/index.js';
-import type { Retention } from './retention.js';
-import { type HistoryPage, type Sample, watchMethods } from './watch-methods.js';
+import { type GroupId, type Replica, type ReplicaHost, readBarrier } from '../../../raft/index.ts';
+import { CONTROLLER_GROUP } from '../../../shardctrl/index.ts';
+import type { Components } from '../../cluster/components.ts';
+import { awaitRangeUnlock } from '../../cluster/executor/locked-reads.ts';
+import type { PinnedViews } from '../../cluster/replica/pinned-views.ts';
+import { kvMachineOf, readState } from '../../cluster/replica/state-access.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import type { RequestOf } from '../../cluster/rpc/typed-rpc.ts';
+import { awaitApplied } from '../../cluster/rpc/waiting.ts';
+import type { PinnedRecords } from '../../storage/store/index.ts';
+import type { Retention } from './retention.ts';
+import { type HistoryPage, type Sample, watchMethods } from './watch-methods.ts';
 
 const PAGE = { limit: 256, maxBytes: 64 * 1024, keysOnly: false } as const;
 

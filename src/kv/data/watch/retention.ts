@@ -1,8 +1,8 @@
 /** Decides how much change history is kept: trims the shards that this node leads, and times out retired ones. */
-import type { Clock, GroupId } from '../../../raft/index.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { LedShard, MaintenanceTask } from '../../cluster/tasks/shard-maintenance.js';
-import type { HistoryLimits } from '../../storage/store/index.js';
+import type { Clock, GroupId } from '../../../raft/index.ts';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
+import type { LedShard, MaintenanceTask } from '../../cluster/tasks/shard-maintenance.ts';
+import type { HistoryLimits } from '../../storage/store/index.ts';
 
 export interface RetentionSettings {
   readonly retentionMs: number;

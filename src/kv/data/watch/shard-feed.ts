@@ -5,14 +5,14 @@
  * with the feed, and they run only when an event concerns them. Readers that are *behind* take turns with the other
  * request, whose page also serves every reader within its range.
  */
-import type { Clock, GroupId } from '../../../raft/index.js';
-import type { WatchFilter } from '../../api/index.js';
-import { type Failure, fail, ok, type Result } from '../../api/result.js';
-import { endOfEntry, type Position } from '../../api/watch/watch-cursor.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { decodeEvents, type HistoryEvent } from '../../storage/store/index.js';
-import { FilterIndex } from './filter.js';
-import type { HistoryClient } from './history-client.js';
+import type { Clock, GroupId } from '../../../raft/index.ts';
+import type { WatchFilter } from '../../api/index.ts';
+import { type Failure, fail, ok, type Result } from '../../api/result.ts';
+import { endOfEntry, type Position } from '../../api/watch/watch-cursor.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { decodeEvents, type HistoryEvent } from '../../storage/store/index.ts';
+import { FilterIndex } from './filter.ts';
+import type { HistoryClient } from './history-client.ts';
 
 const CATCH_UP_BYTES = 64 * 1024;
 /** The long poll reads once per turn of the event loop. It falls behind unless a page holds a turn's writes. */

@@ -2,8 +2,8 @@
  * While a watcher sends its initial state, keeps its unread views pinned and the history after them from expiring.
  * Otherwise a watcher whose initial state takes longer than the retention would start over forever.
  */
-import type { Clock, GroupId, Timer } from '../../../raft/index.js';
-import type { HistoryClient, ShardSample } from './history-client.js';
+import type { Clock, GroupId, Timer } from '../../../raft/index.ts';
+import type { HistoryClient, ShardSample } from './history-client.ts';
 
 /** The first renewal precedes the shortest `watch.retention_ms`. */
 const RENEW_MS = { first: 500, later: 5_000 } as const;

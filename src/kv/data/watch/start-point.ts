@@ -1,15 +1,15 @@
 /** Finds the positions at which a watch begins: a consistent cut of the shards, or those of a cursor. */
 
-import type { Clock, GroupId } from '../../../raft/index.js';
-import { ALL_SLOTS, containsSlot, slotOfKey, subtractSlots } from '../../../shardctrl/index.js';
-import { rangeOf } from '../../api/data/key-range.js';
-import type { WatchFilter } from '../../api/index.js';
-import { type Failure, fail, ok, type Result } from '../../api/result.js';
-import { type Cursor, endOfEntry } from '../../api/watch/watch-cursor.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { Deadline } from '../../cluster/rpc/deadline.js';
-import { withTimeout } from '../../cluster/rpc/waiting.js';
-import type { HistoryClient, ShardSample, Starter } from './history-client.js';
+import type { Clock, GroupId } from '../../../raft/index.ts';
+import { ALL_SLOTS, containsSlot, slotOfKey, subtractSlots } from '../../../shardctrl/index.ts';
+import { rangeOf } from '../../api/data/key-range.ts';
+import type { WatchFilter } from '../../api/index.ts';
+import { type Failure, fail, ok, type Result } from '../../api/result.ts';
+import { type Cursor, endOfEntry } from '../../api/watch/watch-cursor.ts';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
+import type { Deadline } from '../../cluster/rpc/deadline.ts';
+import { withTimeout } from '../../cluster/rpc/waiting.ts';
+import type { HistoryClient, ShardSample, Starter } from './history-client.ts';
 
 export interface StartOptions {
   readonly clock: Clock;

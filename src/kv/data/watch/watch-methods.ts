@@ -1,7 +1,7 @@
 /** RPC methods for watches. Any replica serves them, or responds null. Property names are part of the peer protocol. */
 import * as z from 'zod';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import { bytes, listItemSchema } from '../list/page-reader.js';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
+import { bytes, listItemSchema } from '../list/page-reader.ts';
 
 const count = z.int().nonnegative();
 const pairs = z.array(z.tuple([count, count]).readonly()).readonly();

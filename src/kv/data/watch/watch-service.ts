@@ -1,18 +1,18 @@
 /** Admits and tracks the watches that clients open on this node. See docs/design/watch.md. */
 
-import { rangeOf, slotOfRange } from '../../api/data/key-range.js';
-import type { ApiError, RequestContext, WatchEvent, WatchFilter, WatchRequest, WatchStream } from '../../api/index.js';
-import { type Allowance, UNLIMITED } from '../../api/limits/allowance.js';
-import { FairSet } from '../../api/limits/fair-set.js';
-import { fail, ok, type Result } from '../../api/result.js';
-import { TurnBudget } from '../../api/turn-budget.js';
-import { CursorCodec } from '../../api/watch/watch-cursor.js';
-import type { ControllerClient } from '../../cluster/map/controller-client.js';
-import type { ShardOutages } from '../../cluster/outages/shard-outages.js';
-import { sharedRead } from '../../cluster/rpc/shared-read.js';
-import { ShardFeeds } from './shard-feed.js';
-import { shardsOf } from './start-point.js';
-import { Watcher, type WatcherOptions } from './watcher.js';
+import { rangeOf, slotOfRange } from '../../api/data/key-range.ts';
+import type { ApiError, RequestContext, WatchEvent, WatchFilter, WatchRequest, WatchStream } from '../../api/index.ts';
+import { type Allowance, UNLIMITED } from '../../api/limits/allowance.ts';
+import { FairSet } from '../../api/limits/fair-set.ts';
+import { fail, ok, type Result } from '../../api/result.ts';
+import { TurnBudget } from '../../api/turn-budget.ts';
+import { CursorCodec } from '../../api/watch/watch-cursor.ts';
+import type { ControllerClient } from '../../cluster/map/controller-client.ts';
+import type { ShardOutages } from '../../cluster/outages/shard-outages.ts';
+import { sharedRead } from '../../cluster/rpc/shared-read.ts';
+import { ShardFeeds } from './shard-feed.ts';
+import { shardsOf } from './start-point.ts';
+import { Watcher, type WatcherOptions } from './watcher.ts';
 
 /** Limits the load that forged cursors can put on the controller. */
 const MAP_READ_GAP_MS = 100;

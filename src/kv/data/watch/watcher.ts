@@ -1,18 +1,18 @@
 /** One open watch: sends the initial state if requested, then `synced`, then changes and periodic progress. */
-import type { Timer } from '../../../raft/index.js';
-import { rangeOf } from '../../api/data/key-range.js';
-import type { ApiError, KeyRange, ListItem, RequestContext, WatchRequest, WatchStream } from '../../api/index.js';
-import { type Reservation, UNLIMITED } from '../../api/limits/allowance.js';
-import type { TurnBudget } from '../../api/turn-budget.js';
-import { type Cursor, type CursorCodec, UNSYNCED } from '../../api/watch/watch-cursor.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { ChangeMerger, type KeyEvent } from './change-merger.js';
-import { EventQueue } from './event-queue.js';
-import type { ShardSample } from './history-client.js';
-import type { RetentionSettings } from './retention.js';
-import type { ShardFeeds } from './shard-feed.js';
-import { StartLease } from './start-lease.js';
-import { type StartOptions, type StartPoint, startAtCursor, startNow } from './start-point.js';
+import type { Timer } from '../../../raft/index.ts';
+import { rangeOf } from '../../api/data/key-range.ts';
+import type { ApiError, KeyRange, ListItem, RequestContext, WatchRequest, WatchStream } from '../../api/index.ts';
+import { type Reservation, UNLIMITED } from '../../api/limits/allowance.ts';
+import type { TurnBudget } from '../../api/turn-budget.ts';
+import { type Cursor, type CursorCodec, UNSYNCED } from '../../api/watch/watch-cursor.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { ChangeMerger, type KeyEvent } from './change-merger.ts';
+import { EventQueue } from './event-queue.ts';
+import type { ShardSample } from './history-client.ts';
+import type { RetentionSettings } from './retention.ts';
+import type { ShardFeeds } from './shard-feed.ts';
+import { StartLease } from './start-lease.ts';
+import { type StartOptions, type StartPoint, startAtCursor, startNow } from './start-point.ts';
 
 const PROGRESS_MS = { min: 250, max: 5_000 } as const;
 /** With a short retention, `progress` comes sooner. The last cursor would otherwise expire before the next one is sent. */

@@ -1,5 +1,5 @@
 /** Decides what each shard contributes to a backup, given samples that were all current at one instant. */
-import type { GroupId } from '../../../raft/index.js';
+import type { GroupId } from '../../../raft/index.ts';
 import {
   ALL_SLOTS,
   countSlots,
@@ -8,9 +8,9 @@ import {
   type SlotRanges,
   subtractSlots,
   unionSlots,
-} from '../../../shardctrl/index.js';
-import type { Commit } from '../../storage/store/index.js';
-import type { Sample } from './backup-methods.js';
+} from '../../../shardctrl/index.ts';
+import type { Commit } from '../../storage/store/index.ts';
+import type { Sample } from './backup-methods.ts';
 
 export interface Part extends Pick<Sample, 'shard' | 'node' | 'index'> {
   readonly slots: SlotRanges;

@@ -1,8 +1,8 @@
 /** RPC methods for taking a backup. `id` names one attempt at a cut. Property names are part of the peer protocol. */
 import * as z from 'zod';
-import { defineLeaderMethod } from '../../cluster/map/leader-call.js';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import { bytes } from '../../data/list/page-reader.js';
+import { defineLeaderMethod } from '../../cluster/map/leader-call.ts';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
+import { bytes } from '../../data/list/page-reader.ts';
 
 const count = z.int().nonnegative();
 const pairs = z.array(z.tuple([count, count]).readonly()).readonly();

@@ -1,17 +1,17 @@
 /** The replica's side of a backup: pauses a shard, pins its state and serves pages of it. */
-import type { GroupId, Replica, ThrottledJob } from '../../../raft/index.js';
-import { SlotState } from '../../../shardctrl/index.js';
-import { encodeFrame } from '../../api/format/page-frame.js';
-import type { Components } from '../../cluster/components.js';
-import type { LeaderResponse } from '../../cluster/map/leader-call.js';
-import { PinnedViews } from '../../cluster/replica/pinned-views.js';
-import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
-import { delay } from '../../cluster/rpc/waiting.js';
-import type { LocalShards } from '../../reshard/migration/local-shards.js';
-import type { BackupPage, BackupView } from '../../storage/store/index.js';
-import { backupMethods, type Sample } from './backup-methods.js';
+import type { GroupId, Replica, ThrottledJob } from '../../../raft/index.ts';
+import { SlotState } from '../../../shardctrl/index.ts';
+import { encodeFrame } from '../../api/format/page-frame.ts';
+import type { Components } from '../../cluster/components.ts';
+import type { LeaderResponse } from '../../cluster/map/leader-call.ts';
+import { PinnedViews } from '../../cluster/replica/pinned-views.ts';
+import { kvMachineOf } from '../../cluster/replica/state-access.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import type { RequestOf } from '../../cluster/rpc/typed-rpc.ts';
+import { delay } from '../../cluster/rpc/waiting.ts';
+import type { LocalShards } from '../../reshard/migration/local-shards.ts';
+import type { BackupPage, BackupView } from '../../storage/store/index.ts';
+import { backupMethods, type Sample } from './backup-methods.ts';
 
 const VIEW_LIMITS = { maxViews: 1_024, lifetimeMs: Number.POSITIVE_INFINITY };
 const DRAIN_POLL_MS = 1;

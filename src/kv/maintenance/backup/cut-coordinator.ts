@@ -3,7 +3,7 @@
  * any request of a backup. See docs/design/backup.md.
  */
 
-import type { GroupId, NodeId } from '../../../raft/index.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
 import {
   activeLevel,
   committedRestore,
@@ -12,19 +12,19 @@ import {
   type ShardEntry,
   ShardUnavailable,
   shardName,
-} from '../../../shardctrl/index.js';
-import { encodeFrame } from '../../api/format/page-frame.js';
-import type { BackupCut } from '../../api/index.js';
-import { fail, ok, type Result } from '../../api/result.js';
-import { idGenerator } from '../../client/system-ports.js';
-import type { Components } from '../../cluster/components.js';
-import { shardMethods } from '../../cluster/replica/shard-methods.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
-import type { HistoryClient } from '../../data/watch/history-client.js';
-import { decodeChanges } from '../../storage/store/index.js';
-import { assignParts, isSelfContained, type Part, positionsOf } from './assign-parts.js';
-import { backupMethods, type Sample } from './backup-methods.js';
+} from '../../../shardctrl/index.ts';
+import { encodeFrame } from '../../api/format/page-frame.ts';
+import type { BackupCut } from '../../api/index.ts';
+import { fail, ok, type Result } from '../../api/result.ts';
+import { idGenerator } from '../../client/system-ports.ts';
+import type { Components } from '../../cluster/components.ts';
+import { shardMethods } from '../../cluster/replica/shard-methods.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import type { RequestOf } from '../../cluster/rpc/typed-rpc.ts';
+import type { HistoryClient } from '../../data/watch/history-client.ts';
+import { decodeChanges } from '../../storage/store/index.ts';
+import { assignParts, isSelfContained, type Part, positionsOf } from './assign-parts.ts';
+import { backupMethods, type Sample } from './backup-methods.ts';
 
 const STEP_MS = 2_000;
 const UNFORMED_PROBE_MS = 500;

@@ -1,10 +1,10 @@
 /** Reads the record of the newest completed backup from the local controller replica. */
 
-import type { ReplicaHost } from '../../../raft/index.js';
-import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
-import { type BackupCorruption, type LastRestorePoint, overdueAfterMs } from '../../api/admin/backup.js';
-import type { LastBackupView } from '../../api/index.js';
-import { controllerMachineOf } from '../../cluster/map/controller-service.js';
+import type { ReplicaHost } from '../../../raft/index.ts';
+import { CONTROLLER_GROUP } from '../../../shardctrl/index.ts';
+import { type BackupCorruption, type LastRestorePoint, overdueAfterMs } from '../../api/admin/backup.ts';
+import type { LastBackupView } from '../../api/index.ts';
+import { controllerMachineOf } from '../../cluster/map/controller-service.ts';
 
 /** Returns null if there has been no backup, and undefined on a node without a controller replica. */
 export function lastBackupOf(host: ReplicaHost): LastBackupView | null | undefined {

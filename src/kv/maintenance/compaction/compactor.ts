@@ -13,14 +13,14 @@ import {
   type Replica,
   type ReplicaHost,
   type Timer,
-} from '../../../raft/index.js';
-import { groupLabel } from '../../../shardctrl/index.js';
-import { type NodeCompactionView, nodeCompaction } from '../../api/admin/compaction.js';
-import type { Components } from '../../cluster/components.js';
-import { kvMachineOf, readState, shardReplicas } from '../../cluster/replica/state-access.js';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import { delay, withTimeout } from '../../cluster/rpc/waiting.js';
-import { reclaimPace } from '../../cluster/throttle/reclaim-pace.js';
+} from '../../../raft/index.ts';
+import { groupLabel } from '../../../shardctrl/index.ts';
+import { type NodeCompactionView, nodeCompaction } from '../../api/admin/compaction.ts';
+import type { Components } from '../../cluster/components.ts';
+import { kvMachineOf, readState, shardReplicas } from '../../cluster/replica/state-access.ts';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
+import { delay, withTimeout } from '../../cluster/rpc/waiting.ts';
+import { reclaimPace } from '../../cluster/throttle/reclaim-pace.ts';
 
 /** Reports a node's progress. `start` first requests the compaction of one replica or all, and `cancel` withdraws all requests. */
 export const compactionMethod = defineMethod(

@@ -1,6 +1,6 @@
 /** Asks the nodes how much disk space they have and how much their replicas take, and checks commands against that. */
 import * as z from 'zod';
-import { type DiskSpace, type GroupId, type NodeId, spareBytes } from '../../../raft/index.js';
+import { type DiskSpace, type GroupId, type NodeId, spareBytes } from '../../../raft/index.ts';
 import {
   CONTROLLER_GROUP,
   type ControllerCommand,
@@ -8,15 +8,15 @@ import {
   commandCheck,
   type DemandView,
   type ShardMap,
-} from '../../../shardctrl/index.js';
-import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.js';
-import type { Components } from '../../cluster/components.js';
-import type { ShortageCheck } from '../../cluster/map/controller-service.js';
-import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import { gather } from '../../cluster/rpc/gather.js';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import { withTimeout } from '../../cluster/rpc/waiting.js';
-import { stateBytesOf } from './compactor.js';
+} from '../../../shardctrl/index.ts';
+import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.ts';
+import type { Components } from '../../cluster/components.ts';
+import type { ShortageCheck } from '../../cluster/map/controller-service.ts';
+import { kvMachineOf } from '../../cluster/replica/state-access.ts';
+import { gather } from '../../cluster/rpc/gather.ts';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
+import { withTimeout } from '../../cluster/rpc/waiting.ts';
+import { stateBytesOf } from './compactor.ts';
 
 const TIMEOUT_MS = 1_000;
 /** Leaves time for the proposal within the timeout of a caller such as a stopping node. */

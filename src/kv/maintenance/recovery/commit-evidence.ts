@@ -2,12 +2,12 @@
  * Reads from the shards' change histories the committed transactions that a surviving log may lack. Locks and records
  * are not enough: one log can have finished and forgotten a transaction of which another has not seen the beginning.
  */
-import type { GroupId } from '../../../raft/index.js';
-import type { LogPosition } from '../../../shardctrl/index.js';
-import type { CommittedTxn } from '../../storage/store/index.js';
-import type { Shard } from './ownership.js';
-import type { Survey } from './survey.js';
-import type { SurvivorClient } from './survivor-client.js';
+import type { GroupId } from '../../../raft/index.ts';
+import type { LogPosition } from '../../../shardctrl/index.ts';
+import type { CommittedTxn } from '../../storage/store/index.ts';
+import type { Shard } from './ownership.ts';
+import type { Survey } from './survey.ts';
+import type { SurvivorClient } from './survivor-client.ts';
 
 /** Covers the duration of a transaction and the difference between the shards' clocks. */
 const MARGIN_MS = 60_000;

@@ -3,7 +3,7 @@
  * starts from a survey, so an interrupted one can be repeated on any node. See docs/design/recovery.md.
  */
 
-import { generationOf, type NodeId } from '../../../raft/index.js';
+import { generationOf, type NodeId } from '../../../raft/index.ts';
 import {
   activeLevel,
   encodeControllerCommand,
@@ -11,19 +11,19 @@ import {
   isRestoring,
   REVISIONS_PER_MS,
   type ShardMap,
-} from '../../../shardctrl/index.js';
-import type { RecoveryView } from '../../api/index.js';
-import { fail, ok, type Result } from '../../api/result.js';
-import type { Components } from '../../cluster/components.js';
-import { encodeCommand } from '../../storage/store/index.js';
-import { readCommitEvidence } from './commit-evidence.js';
-import { planTransactions } from './doubtful-transactions.js';
-import { Obstacle } from './obstacle.js';
-import { assignSlots, type Shard } from './ownership.js';
-import { closingMap, openingMap, vanishedShards } from './recovered-map.js';
-import { type Assessment, confirmationCode, recoveryView } from './recovery-view.js';
-import type { Survey } from './survey.js';
-import { SurvivorClient } from './survivor-client.js';
+} from '../../../shardctrl/index.ts';
+import type { RecoveryView } from '../../api/index.ts';
+import { fail, ok, type Result } from '../../api/result.ts';
+import type { Components } from '../../cluster/components.ts';
+import { encodeCommand } from '../../storage/store/index.ts';
+import { readCommitEvidence } from './commit-evidence.ts';
+import { planTransactions } from './doubtful-transactions.ts';
+import { Obstacle } from './obstacle.ts';
+import { assignSlots, type Shard } from './ownership.ts';
+import { closingMap, openingMap, vanishedShards } from './recovered-map.ts';
+import { type Assessment, confirmationCode, recoveryView } from './recovery-view.ts';
+import type { Survey } from './survey.ts';
+import { SurvivorClient } from './survivor-client.ts';
 
 type CoordinatorOptions = Components<'clock' | 'rpc' | 'clusterClock' | 'event'>;
 

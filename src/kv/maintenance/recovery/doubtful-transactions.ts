@@ -3,13 +3,13 @@
  * committed is completed wherever its part is still prepared, and reported if a part is gone. Ordinary transaction
  * recovery aborts the others.
  */
-import type { GroupId } from '../../../raft/index.js';
-import { includesSlots, shardName } from '../../../shardctrl/index.js';
-import type { RecoveryView } from '../../api/index.js';
-import { encodedKey } from '../../api/text/key-json.js';
-import { type CommittedTxn, type KvCommand, type TxnId, txnName, type WrittenPart } from '../../storage/store/index.js';
-import type { CommitEvidence } from './commit-evidence.js';
-import type { Ownership, Shard } from './ownership.js';
+import type { GroupId } from '../../../raft/index.ts';
+import { includesSlots, shardName } from '../../../shardctrl/index.ts';
+import type { RecoveryView } from '../../api/index.ts';
+import { encodedKey } from '../../api/text/key-json.ts';
+import { type CommittedTxn, type KvCommand, type TxnId, txnName, type WrittenPart } from '../../storage/store/index.ts';
+import type { CommitEvidence } from './commit-evidence.ts';
+import type { Ownership, Shard } from './ownership.ts';
 
 type Finding = RecoveryView['transactions'][number];
 

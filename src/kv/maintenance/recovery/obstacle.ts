@@ -1,5 +1,5 @@
 /** The error with which a step of a recovery reports that it cannot proceed. */
-import type { ApiError } from '../../api/index.js';
+import type { ApiError } from '../../api/index.ts';
 
 export class Obstacle extends Error {
   readonly code: ApiError['code'];

@@ -1,5 +1,5 @@
 /** Gives every slot exactly one owner, although the surviving logs may end at different steps of its moves. */
-import type { GroupId } from '../../../raft/index.js';
+import type { GroupId } from '../../../raft/index.ts';
 import {
   ALL_SLOTS,
   formatSlots,
@@ -12,11 +12,11 @@ import {
   shardName,
   subtractSlots,
   unionSlots,
-} from '../../../shardctrl/index.js';
-import type { RecoveryView } from '../../api/index.js';
-import type { SlotCopy } from '../../storage/store/index.js';
-import type { ShardContents } from './recovery-methods.js';
-import type { SurveyedGroup } from './survey.js';
+} from '../../../shardctrl/index.ts';
+import type { RecoveryView } from '../../api/index.ts';
+import type { SlotCopy } from '../../storage/store/index.ts';
+import type { ShardContents } from './recovery-methods.ts';
+import type { SurveyedGroup } from './survey.ts';
 
 export type Shard = SurveyedGroup & ShardContents;
 

@@ -1,5 +1,5 @@
 /** Computes the shard maps with which a recovery begins and ends. */
-import { forcedReplicaId, type GroupId, type NodeId } from '../../../raft/index.js';
+import { forcedReplicaId, type GroupId, type NodeId } from '../../../raft/index.ts';
 import {
   compareNodeIds,
   declareLost,
@@ -10,9 +10,9 @@ import {
   REPLICAS_DEFAULT,
   type ShardEntry,
   type ShardMap,
-} from '../../../shardctrl/index.js';
-import type { Ownership, Shard } from './ownership.js';
-import type { Survey, SurveyedGroup } from './survey.js';
+} from '../../../shardctrl/index.ts';
+import type { Ownership, Shard } from './ownership.ts';
+import type { Survey, SurveyedGroup } from './survey.ts';
 
 /** Stands in for the address of a lost node until its successor reports one. */
 const UNKNOWN_ADDRESS = 'unknown.invalid:1';

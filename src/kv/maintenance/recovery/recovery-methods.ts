@@ -1,9 +1,9 @@
 /** The calls from the coordinator of a recovery to the survivors. Property names are part of the peer protocol. */
 import * as z from 'zod';
-import type { ConfState, GroupId, NodeId } from '../../../raft/index.js';
-import type { LogPosition, NodeEntry, ShardMap, SlotRanges } from '../../../shardctrl/index.js';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import type { CommittedTxn, Decision, SlotCopy, TxnId } from '../../storage/store/index.js';
+import type { ConfState, GroupId, NodeId } from '../../../raft/index.ts';
+import type { LogPosition, NodeEntry, ShardMap, SlotRanges } from '../../../shardctrl/index.ts';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
+import type { CommittedTxn, Decision, SlotCopy, TxnId } from '../../storage/store/index.ts';
 
 export interface ReplicaReport {
   readonly node: NodeId;

@@ -1,12 +1,12 @@
 /** Describes a recovery to the operator. */
 
-import { crc32c } from '../../../crc.js';
-import { groupLabel, intersectSlots } from '../../../shardctrl/index.js';
-import type { RecoveryView } from '../../api/index.js';
-import type { ClusterClock } from '../../cluster/time/cluster-clock.js';
-import type { TransactionPlan } from './doubtful-transactions.js';
-import type { Ownership, Shard } from './ownership.js';
-import type { Survey, SurveyedGroup } from './survey.js';
+import { crc32c } from 'node:zlib';
+import { groupLabel, intersectSlots } from '../../../shardctrl/index.ts';
+import type { RecoveryView } from '../../api/index.ts';
+import type { ClusterClock } from '../../cluster/time/cluster-clock.ts';
+import type { TransactionPlan } from './doubtful-transactions.ts';
+import type { Ownership, Shard } from './ownership.ts';
+import type { Survey, SurveyedGroup } from './survey.ts';
 
 export interface Assessment {
   readonly survey: Survey;

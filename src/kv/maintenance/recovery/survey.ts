@@ -1,5 +1,5 @@
 /** Collects the reports of all surviving nodes, and decides from which replica each group continues. */
-import { type GroupId, generationOf, type Member, type NodeId } from '../../../raft/index.js';
+import { type GroupId, generationOf, type Member, type NodeId } from '../../../raft/index.ts';
 import {
   CONTROLLER_GROUP,
   compareNodeIds,
@@ -10,9 +10,9 @@ import {
   mayReuseId,
   type ShardMap,
   withReusedId,
-} from '../../../shardctrl/index.js';
-import { Obstacle } from './obstacle.js';
-import type { NodeReport, ReplicaReport } from './recovery-methods.js';
+} from '../../../shardctrl/index.ts';
+import { Obstacle } from './obstacle.ts';
+import type { NodeReport, ReplicaReport } from './recovery-methods.ts';
 
 /** A group, represented by its leader if it is intact, and otherwise by the replica that will become its only voter. */
 export interface SurveyedGroup extends Pick<ReplicaReport, 'group' | 'node' | 'lastIndex' | 'clockMs'> {

@@ -1,13 +1,13 @@
 /** The coordinator's calls to the surviving nodes, within the deadline of one request. All throw `Obstacle`. */
-import type { Clock, NodeId } from '../../../raft/index.js';
-import { groupName } from '../../../shardctrl/index.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
-import type { RequestOf, RpcMethod } from '../../cluster/rpc/typed-rpc.js';
-import { Obstacle } from './obstacle.js';
-import type { Shard } from './ownership.js';
-import { type CommitPage, recoveryMethods, type ShardContents } from './recovery-methods.js';
-import { type Survey, type SurveyedGroup, takeSurvey } from './survey.js';
+import type { Clock, NodeId } from '../../../raft/index.ts';
+import { groupName } from '../../../shardctrl/index.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import type { Rpc } from '../../cluster/rpc/rpc.ts';
+import type { RequestOf, RpcMethod } from '../../cluster/rpc/typed-rpc.ts';
+import { Obstacle } from './obstacle.ts';
+import type { Shard } from './ownership.ts';
+import { type CommitPage, recoveryMethods, type ShardContents } from './recovery-methods.ts';
+import { type Survey, type SurveyedGroup, takeSurvey } from './survey.ts';
 
 const CALL_TIMEOUT_MS = 3_000;
 const RETRY_MS = 100;

@@ -6,22 +6,22 @@ import {
   type Replica,
   type ReplicaHost,
   readBarrier,
-} from '../../../raft/index.js';
-import { CONTROLLER_GROUP, type NodeEntry, slotsOf } from '../../../shardctrl/index.js';
-import type { Components } from '../../cluster/components.js';
-import { controllerMachineOf } from '../../cluster/map/controller-service.js';
-import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
-import { propose } from '../../cluster/rpc/waiting.js';
-import { type CommittedTxn, decodeCommits, keysOf, keysOfMembers, membersOf } from '../../storage/store/index.js';
+} from '../../../raft/index.ts';
+import { CONTROLLER_GROUP, type NodeEntry, slotsOf } from '../../../shardctrl/index.ts';
+import type { Components } from '../../cluster/components.ts';
+import { controllerMachineOf } from '../../cluster/map/controller-service.ts';
+import { kvMachineOf } from '../../cluster/replica/state-access.ts';
+import type { RequestOf } from '../../cluster/rpc/typed-rpc.ts';
+import { propose } from '../../cluster/rpc/waiting.ts';
+import { type CommittedTxn, decodeCommits, keysOf, keysOfMembers, membersOf } from '../../storage/store/index.ts';
 import {
   type CommitPage,
   type NodeReport,
   type ReplicaReport,
   recoveryMethods,
   type ShardContents,
-} from './recovery-methods.js';
-import { unappliedTransactions } from './unapplied-transactions.js';
+} from './recovery-methods.ts';
+import { unappliedTransactions } from './unapplied-transactions.ts';
 
 const READ_BARRIER_TIMEOUT_MS = 1_000;
 /** Bound the work for one page of commits. */

@@ -2,7 +2,7 @@
  * Predicts what the unapplied end of a surviving log does to transactions. The recovery applies those entries, but its
  * preview must not, and after a restart they can include some that were committed long before.
  */
-import { EntryKind, index, type Replica } from '../../../raft/index.js';
+import { EntryKind, index, type Replica } from '../../../raft/index.ts';
 import {
   type CommittedTxn,
   decodeCommand,
@@ -14,7 +14,7 @@ import {
   type TxnId,
   txnName,
   writtenNames,
-} from '../../storage/store/index.js';
+} from '../../storage/store/index.ts';
 
 interface UnappliedPart {
   readonly id: TxnId;

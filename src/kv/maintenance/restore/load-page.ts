@@ -1,16 +1,16 @@
 /** Distributes an uploaded page of backup records to the shards that own their slots. */
 
-import { DecodeError } from '../../../raft/byte-reader.js';
-import { type Restore, type ShardMap, SLOT_COUNT, shardName } from '../../../shardctrl/index.js';
-import { decodeStoredItem, shiftExpiry, splitRecords } from '../../api/format/backup-page.js';
-import { idempotencyExpires } from '../../api/format/idempotency-codec.js';
-import { setRevision } from '../../api/format/record-codec.js';
-import { MAX_DURATION_MS } from '../../api/limits/cluster-limits.js';
-import { type Failure, fail } from '../../api/result.js';
-import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.js';
-import type { ShardClient } from '../../cluster/replica/shard-client.js';
-import type { Throttle } from '../../cluster/throttle/throttle.js';
-import { encodeCommand, IDEMPOTENCY_TTL_MS } from '../../storage/store/index.js';
+import { DecodeError } from '../../../raft/byte-reader.ts';
+import { type Restore, type ShardMap, SLOT_COUNT, shardName } from '../../../shardctrl/index.ts';
+import { decodeStoredItem, shiftExpiry, splitRecords } from '../../api/format/backup-page.ts';
+import { idempotencyExpires } from '../../api/format/idempotency-codec.ts';
+import { setRevision } from '../../api/format/record-codec.ts';
+import { MAX_DURATION_MS } from '../../api/limits/cluster-limits.ts';
+import { type Failure, fail } from '../../api/result.ts';
+import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.ts';
+import type { ShardClient } from '../../cluster/replica/shard-client.ts';
+import type { Throttle } from '../../cluster/throttle/throttle.ts';
+import { encodeCommand, IDEMPOTENCY_TTL_MS } from '../../storage/store/index.ts';
 
 interface LoadOptions {
   readonly diskSpace: Pick<DiskSpaceGuard, 'acceptsWrites'>;

@@ -3,7 +3,7 @@
  * is idempotent, so a new leader repeats the current phase.
  */
 import * as z from 'zod';
-import type { NodeId } from '../../../raft/index.js';
+import type { NodeId } from '../../../raft/index.ts';
 import {
   type DriverOptions,
   IGNORE_STALLS,
@@ -12,13 +12,13 @@ import {
   type ShardMap,
   type SlotRanges,
   type SlotResponse,
-} from '../../../shardctrl/index.js';
-import { MAX_STALENESS_MS } from '../../api/limits/cluster-limits.js';
-import type { Components } from '../../cluster/components.js';
-import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import { encodeCommand, type KvCommand, levelOf } from '../../storage/store/index.js';
+} from '../../../shardctrl/index.ts';
+import { MAX_STALENESS_MS } from '../../api/limits/cluster-limits.ts';
+import type { Components } from '../../cluster/components.ts';
+import { kvMachineOf } from '../../cluster/replica/state-access.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
+import { encodeCommand, type KvCommand, levelOf } from '../../storage/store/index.ts';
 
 const POLL_MS = 100;
 const PROBE_TIMEOUT_MS = 1_000;

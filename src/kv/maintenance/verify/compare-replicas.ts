@@ -2,10 +2,10 @@
  * Pure functions that compare what a shard's replicas report for the same checkpoint. If a majority agrees, a
  * difference names the other replicas; otherwise it names all of them.
  */
-import { type SlotRanges, type SlotTotals, slotsOf } from '../../../shardctrl/index.js';
-import type { VerifyDifference } from '../../api/index.js';
-import type { CheckpointReport, Finding, ListedRecord, RecordListing } from '../../storage/store/index.js';
-import { difference, formatNodeList } from './difference.js';
+import { type SlotRanges, type SlotTotals, slotsOf } from '../../../shardctrl/index.ts';
+import type { VerifyDifference } from '../../api/index.ts';
+import type { CheckpointReport, Finding, ListedRecord, RecordListing } from '../../storage/store/index.ts';
+import { difference, formatNodeList } from './difference.ts';
 
 export interface NodeValue<T> {
   readonly node: string;

@@ -1,7 +1,7 @@
 /** Builds the differences that the verification API returns (docs/api.md). */
 import { isUtf8 } from 'node:buffer';
-import { formatSlots, type SlotRanges } from '../../../shardctrl/index.js';
-import type { VerifyDifference } from '../../api/index.js';
+import { formatSlots, type SlotRanges } from '../../../shardctrl/index.ts';
+import type { VerifyDifference } from '../../api/index.ts';
 
 interface DifferenceFields {
   readonly kind: VerifyDifference['kind'];

@@ -2,7 +2,7 @@
  * Verifies a finished plan: its receipts, the current slot owners, and that the sources hold no moved data. The last
  * two checks require that no slots move meanwhile, since data in transit looks like leftover data.
  */
-import type { Clock, GroupId, NodeId } from '../../../raft/index.js';
+import type { Clock, GroupId, NodeId } from '../../../raft/index.ts';
 import {
   type AuditResult,
   equalSlots,
@@ -14,13 +14,13 @@ import {
   shardName,
   subtractSlots,
   unionSlots,
-} from '../../../shardctrl/index.js';
-import type { VerifyDifference, VerifyPlanView } from '../../api/index.js';
-import type { ControllerClient } from '../../cluster/map/controller-client.js';
-import type { PlanAudit } from '../../cluster/map/controller-methods.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import type { NodeReport } from './compare-replicas.js';
-import { difference, formatNodeList } from './difference.js';
+} from '../../../shardctrl/index.ts';
+import type { VerifyDifference, VerifyPlanView } from '../../api/index.ts';
+import type { ControllerClient } from '../../cluster/map/controller-client.ts';
+import type { PlanAudit } from '../../cluster/map/controller-methods.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import type { NodeReport } from './compare-replicas.ts';
+import { difference, formatNodeList } from './difference.ts';
 
 const RECEIPTS_PER_PAGE = 200;
 const REQUEST_TIMEOUT_MS = 5_000;

@@ -1,10 +1,10 @@
 /** Starts the rebuild of a replica that a verification has found to differ from an agreeing majority. */
-import type { GroupId, NodeId } from '../../../raft/index.js';
-import { checkSurvivors, groupOf, type MajorityView } from '../../../shardctrl/index.js';
-import type { VerifyRepair } from '../../api/index.js';
-import type { ControllerClient } from '../../cluster/map/controller-client.js';
-import { agreeingMajority, type NodeReport } from './compare-replicas.js';
-import { formatNodeList } from './difference.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
+import { checkSurvivors, groupOf, type MajorityView } from '../../../shardctrl/index.ts';
+import type { VerifyRepair } from '../../api/index.ts';
+import type { ControllerClient } from '../../cluster/map/controller-client.ts';
+import { agreeingMajority, type NodeReport } from './compare-replicas.ts';
+import { formatNodeList } from './difference.ts';
 
 const PROPOSE_TIMEOUT_MS = 10_000;
 

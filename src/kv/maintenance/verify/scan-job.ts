@@ -6,18 +6,18 @@
  *      └──────────────────────┴──► failed
  */
 
-import type { Clock, Replica, ReplicaHost, ThrottledJob, Work } from '../../../raft/index.js';
-import type { SlotRanges } from '../../../shardctrl/index.js';
-import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import type { Throttle } from '../../cluster/throttle/throttle.js';
+import type { Clock, Replica, ReplicaHost, ThrottledJob, Work } from '../../../raft/index.ts';
+import type { SlotRanges } from '../../../shardctrl/index.ts';
+import { kvMachineOf } from '../../cluster/replica/state-access.ts';
+import type { Throttle } from '../../cluster/throttle/throttle.ts';
 import type {
   Checkpoint,
   CheckpointReport,
   KvStateMachine,
   RecordListing,
   ScanPace,
-} from '../../storage/store/index.js';
-import type { PrepareRequest, ScanResponse } from './scan-schemas.js';
+} from '../../storage/store/index.ts';
+import type { PrepareRequest, ScanResponse } from './scan-schemas.ts';
 
 /** Checking files is sequential and parses no rows, so its rate limit is this many times that of the row scan. */
 const FILE_RATE_FACTOR = 8;

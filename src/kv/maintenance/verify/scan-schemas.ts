@@ -1,9 +1,9 @@
 /** The RPC between a verification's coordinator and the replicas. Names and tags are part of the peer protocol. */
 
 import * as z from 'zod';
-import { isSlotRanges, type SlotRanges, type SlotTotals } from '../../../shardctrl/index.js';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import type { CheckpointReport, RecordListing } from '../../storage/store/index.js';
+import { isSlotRanges, type SlotRanges, type SlotTotals } from '../../../shardctrl/index.ts';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
+import type { CheckpointReport, RecordListing } from '../../storage/store/index.ts';
 
 const count = z.number().int().nonnegative();
 const slots = z.custom<SlotRanges>(isSlotRanges);

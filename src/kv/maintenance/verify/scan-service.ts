@@ -3,10 +3,10 @@
  * scheduled scan that would delay a requested verification or a compaction.
  */
 
-import type { GroupId, ReplicaHost, Timer } from '../../../raft/index.js';
-import type { Components } from '../../cluster/components.js';
-import { ScanJob } from './scan-job.js';
-import { type PrepareRequest, type ScanRequest, type ScanResponse, scanMethod } from './scan-schemas.js';
+import type { GroupId, ReplicaHost, Timer } from '../../../raft/index.ts';
+import type { Components } from '../../cluster/components.ts';
+import { ScanJob } from './scan-job.ts';
+import { type PrepareRequest, type ScanRequest, type ScanResponse, scanMethod } from './scan-schemas.ts';
 
 const IDLE_TIMEOUT_MS = 30_000;
 /** A scheduled scan that is idle for this long has lost its coordinator, and yields to the next controller leader. */

@@ -1,5 +1,5 @@
 /** Derives from the controller state when each shard is to be verified, and the summary that operators see. */
-import type { NodeId, ReplicaHost } from '../../../raft/index.js';
+import type { NodeId, ReplicaHost } from '../../../raft/index.ts';
 import {
   CONTROLLER_GROUP,
   type ControllerView,
@@ -10,11 +10,11 @@ import {
   sameReplicas,
   shardName,
   verifyIntervalMs,
-} from '../../../shardctrl/index.js';
-import type { VerificationStatus } from '../../api/index.js';
-import { formatInterval } from '../../api/text/duration.js';
-import { controllerMachineOf } from '../../cluster/map/controller-service.js';
-import type { ClusterClock } from '../../cluster/time/cluster-clock.js';
+} from '../../../shardctrl/index.ts';
+import type { VerificationStatus } from '../../api/index.ts';
+import { formatInterval } from '../../api/text/duration.ts';
+import { controllerMachineOf } from '../../cluster/map/controller-service.ts';
+import type { ClusterClock } from '../../cluster/time/cluster-clock.ts';
 
 /** A shard that is not clean is tried again this many times per interval: hourly by default. */
 const RETRIES_PER_INTERVAL = 24;

@@ -1,8 +1,8 @@
 /** Condenses a shard's finished verification into the command that records it in the controller. */
-import type { ControllerCommand, ShardEntry } from '../../../shardctrl/index.js';
-import type { VerifyRepair } from '../../api/index.js';
-import { formatNodeList } from './difference.js';
-import type { ShardVerification } from './shard-verification.js';
+import type { ControllerCommand, ShardEntry } from '../../../shardctrl/index.ts';
+import type { VerifyRepair } from '../../api/index.ts';
+import { formatNodeList } from './difference.ts';
+import type { ShardVerification } from './shard-verification.ts';
 
 const MAX_TEXT_LENGTH = 500;
 

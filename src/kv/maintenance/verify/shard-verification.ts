@@ -5,11 +5,11 @@
  * No step needs a rollback: an idle scan releases itself, and an unexpected checkpoint is a no-op. Leader changes do
  * not matter either, because a committed checkpoint has the same index on every replica.
  */
-import type { Clock, GroupId, NodeId } from '../../../raft/index.js';
-import { firstSlots, ShardUnavailable, type SlotRanges, shardName, unionSlots } from '../../../shardctrl/index.js';
-import type { VerifyDifference, VerifyReplicaView, VerifyShardView } from '../../api/index.js';
-import { delay } from '../../cluster/rpc/waiting.js';
-import type { CheckpointReport, RecordListing } from '../../storage/store/index.js';
+import type { Clock, GroupId, NodeId } from '../../../raft/index.ts';
+import { firstSlots, ShardUnavailable, type SlotRanges, shardName, unionSlots } from '../../../shardctrl/index.ts';
+import type { VerifyDifference, VerifyReplicaView, VerifyShardView } from '../../api/index.ts';
+import { delay } from '../../cluster/rpc/waiting.ts';
+import type { CheckpointReport, RecordListing } from '../../storage/store/index.ts';
 import {
   compareListings,
   compareReports,
@@ -17,9 +17,9 @@ import {
   findingsOf,
   type NodeReport,
   type NodeValue,
-} from './compare-replicas.js';
-import { difference } from './difference.js';
-import type { ScanRequest, ScanResponse } from './scan-schemas.js';
+} from './compare-replicas.ts';
+import { difference } from './difference.ts';
+import type { ScanRequest, ScanResponse } from './scan-schemas.ts';
 
 const REQUEST_TIMEOUT_MS = 2_000;
 /** How long to wait for an unresponsive member before proposing the checkpoint without it. */

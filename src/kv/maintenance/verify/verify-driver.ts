@@ -2,12 +2,12 @@
  * Runs scheduled verification on the controller leader: one shard at a time, the one that has been due the longest
  * first. Results go into the controller's log, so a new leader repeats at most one shard. See docs/design/node.md.
  */
-import type { GroupId, NodeId } from '../../../raft/index.js';
-import { type DriverOptions, LeaderScope, type ShardEntry, shardName } from '../../../shardctrl/index.js';
-import { dueMs } from './schedule.js';
-import { shardResult } from './shard-result.js';
-import type { ShardVerification } from './shard-verification.js';
-import type { VerifyService } from './verify-service.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
+import { type DriverOptions, LeaderScope, type ShardEntry, shardName } from '../../../shardctrl/index.ts';
+import { dueMs } from './schedule.ts';
+import { shardResult } from './shard-result.ts';
+import type { ShardVerification } from './shard-verification.ts';
+import type { VerifyService } from './verify-service.ts';
 
 const POLL_MS = 1_000;
 /** The pause between two shards. Even an empty shard costs CPU time and two log entries. */

@@ -4,13 +4,13 @@
  * only in the coordinating node's memory.
  */
 
-import type { GroupId, NodeId } from '../../../raft/index.js';
-import type { ShardMap } from '../../../shardctrl/index.js';
-import type { VerifyRepair, VerifyRequest, VerifySummary, VerifyView } from '../../api/index.js';
-import type { NodeReport } from './compare-replicas.js';
-import { type AuditedPlan, PlanVerification, type PlanVerificationOptions } from './plan-verification.js';
-import { type ShardResult, shardResult } from './shard-result.js';
-import { type ShardTask, ShardVerification, type ShardVerificationOptions } from './shard-verification.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
+import type { ShardMap } from '../../../shardctrl/index.ts';
+import type { VerifyRepair, VerifyRequest, VerifySummary, VerifyView } from '../../api/index.ts';
+import type { NodeReport } from './compare-replicas.ts';
+import { type AuditedPlan, PlanVerification, type PlanVerificationOptions } from './plan-verification.ts';
+import { type ShardResult, shardResult } from './shard-result.ts';
+import { type ShardTask, ShardVerification, type ShardVerificationOptions } from './shard-verification.ts';
 
 const MIB = 1024 * 1024;
 

@@ -4,8 +4,8 @@
  */
 
 import * as z from 'zod';
-import type { GroupId, NodeId } from '../../../raft/index.js';
-import { parseShardName, type ShardEntry, type ShardMap, type ShardPort } from '../../../shardctrl/index.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
+import { parseShardName, type ShardEntry, type ShardMap, type ShardPort } from '../../../shardctrl/index.ts';
 import type {
   Result,
   VerifyRepair,
@@ -13,19 +13,19 @@ import type {
   VerifyRunsView,
   VerifySummary,
   VerifyView,
-} from '../../api/index.js';
-import { fail } from '../../api/result.js';
-import type { Components } from '../../cluster/components.js';
-import { noShard } from '../../cluster/map/no-shard.js';
-import { shardMethods } from '../../cluster/replica/shard-methods.js';
-import { gather } from '../../cluster/rpc/gather.js';
-import { defineMethod, Method, type RequestOf } from '../../cluster/rpc/typed-rpc.js';
-import type { AuditedPlan } from './plan-verification.js';
-import { repairShard } from './repair.js';
-import { type ScanRequest, type ScanResponse, scanMethod } from './scan-schemas.js';
-import type { ShardResult } from './shard-result.js';
-import { ShardVerification, type ShardVerificationOptions } from './shard-verification.js';
-import { VerifyRun } from './verify-run.js';
+} from '../../api/index.ts';
+import { fail } from '../../api/result.ts';
+import type { Components } from '../../cluster/components.ts';
+import { noShard } from '../../cluster/map/no-shard.ts';
+import { shardMethods } from '../../cluster/replica/shard-methods.ts';
+import { gather } from '../../cluster/rpc/gather.ts';
+import { defineMethod, Method, type RequestOf } from '../../cluster/rpc/typed-rpc.ts';
+import type { AuditedPlan } from './plan-verification.ts';
+import { repairShard } from './repair.ts';
+import { type ScanRequest, type ScanResponse, scanMethod } from './scan-schemas.ts';
+import type { ShardResult } from './shard-result.ts';
+import { ShardVerification, type ShardVerificationOptions } from './shard-verification.ts';
+import { VerifyRun } from './verify-run.ts';
 
 const MAX_RETAINED_RUNS = 20;
 const LIST_TIMEOUT_MS = 1_000;

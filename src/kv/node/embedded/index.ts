@@ -1,7 +1,7 @@
 /** `quorate/embedded`: a real cluster inside the calling process, for an application's own tests. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type AdminClient, type PlanView, QuorateClient } from '../../client/index.js';
-import { NodeSet } from './node-set.js';
+import { type AdminClient, type PlanView, QuorateClient } from '../../client/index.ts';
+import { NodeSet } from './node-set.ts';
 
 const PLAN_POLL_MS = 50;
 

@@ -7,9 +7,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
-import { loadNodeConfig, type NodeConfig } from '../../config/config.js';
-import { SETTINGS } from '../../config/config-settings.js';
-import { type RunningNode, startNode } from '../start-node.js';
+import { loadNodeConfig, type NodeConfig } from '../../config/config.ts';
+import { SETTINGS } from '../../config/config-settings.ts';
+import { type RunningNode, startNode } from '../start-node.ts';
 
 const MAX_NODES = 9;
 const READY_TIMEOUT_MS = 60_000;
@@ -88,7 +88,7 @@ export class NodeSet {
 
   /** Creates the credentials and returns the settings that use them. */
   async #secure(ids: readonly string[]): Promise<Settings> {
-    const { secureLocalCluster } = await import('../../config/tls/cert-directory.js');
+    const { secureLocalCluster } = await import('../../config/tls/cert-directory.ts');
     const { config, access } = await secureLocalCluster(this.#directory, ids);
     this.access = access;
     const entries = Object.entries(config).flatMap(([section, files]) =>

@@ -1,13 +1,13 @@
 /** Parses the arguments of commands, with Valkey's error texts. All functions throw `CommandError`. */
 
-import { isInt64, parseInt64 } from '../../api/data/counter.js';
-import { hasPairs } from '../../api/format/collection-codec.js';
-import { MAX_EXPIRES_AT_MS } from '../../api/limits/cluster-limits.js';
-import { REDIS_DATABASES } from '../../api/redis/redis-keys.js';
-import type { Deadline, Workspace } from '../keyspace/workspace.js';
-import { parseDouble } from '../protocol/double.js';
-import { type Bytes, CommandError, NULL_ARRAY, type Reply } from '../protocol/reply.js';
-import { type Args, writing } from './definition.js';
+import { isInt64, parseInt64 } from '../../api/data/counter.ts';
+import { hasPairs } from '../../api/format/collection-codec.ts';
+import { MAX_EXPIRES_AT_MS } from '../../api/limits/cluster-limits.ts';
+import { REDIS_DATABASES } from '../../api/redis/redis-keys.ts';
+import type { Deadline, Workspace } from '../keyspace/workspace.ts';
+import { parseDouble } from '../protocol/double.ts';
+import { type Bytes, CommandError, NULL_ARRAY, type Reply } from '../protocol/reply.ts';
+import { type Args, writing } from './definition.ts';
 
 export const syntaxError = (): CommandError => new CommandError('ERR syntax error');
 

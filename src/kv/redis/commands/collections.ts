@@ -1,9 +1,9 @@
 /** The commands on hashes and sets, and what they share with those on sorted sets. */
-import { type Hash, memberCost, type SortedSet } from '../keyspace/collection.js';
-import type { Workspace } from '../keyspace/workspace.js';
-import { formatNumber } from '../protocol/double.js';
-import { Glob } from '../protocol/glob.js';
-import { type Bytes, CommandError, ELEMENT_BYTES, OK, type Reply } from '../protocol/reply.js';
+import { type Hash, memberCost, type SortedSet } from '../keyspace/collection.ts';
+import type { Workspace } from '../keyspace/workspace.ts';
+import { formatNumber } from '../protocol/double.ts';
+import { Glob } from '../protocol/glob.ts';
+import { type Bytes, CommandError, ELEMENT_BYTES, OK, type Reply } from '../protocol/reply.ts';
 import {
   addIntegers,
   arityError,
@@ -14,9 +14,9 @@ import {
   scanCursor,
   scanOptions,
   syntaxError,
-} from './arguments.js';
-import { type Args, defineCommands, reading, TWO_KEYS, writing } from './definition.js';
-import { addLongDoubles, longDouble } from './long-double.js';
+} from './arguments.ts';
+import { type Args, defineCommands, reading, TWO_KEYS, writing } from './definition.ts';
+import { addLongDoubles, longDouble } from './long-double.ts';
 
 /** The types whose members are distinct. */
 type KeyedType = 'hash' | 'set' | 'zset';

@@ -1,7 +1,7 @@
 /** The commands on a connection's own state, including MULTI and WATCH. */
-import { type Bytes, CommandError, OK, type Reply } from '../protocol/reply.js';
-import { arityError, databaseNumber, integer, keyword, syntaxError, untilNul } from './arguments.js';
-import { ALL_KEYS, type Args, type Command, defineCommands, type Session } from './definition.js';
+import { type Bytes, CommandError, OK, type Reply } from '../protocol/reply.ts';
+import { arityError, databaseNumber, integer, keyword, syntaxError, untilNul } from './arguments.ts';
+import { ALL_KEYS, type Args, type Command, defineCommands, type Session } from './definition.ts';
 
 /** Libraries choose their commands by this version. It is the one that Valkey reports for Redis. */
 export const REDIS_VERSION = '7.2.4';

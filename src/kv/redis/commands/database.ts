@@ -1,14 +1,14 @@
 /** The commands on whole databases. They work on the part that the token may use, and are not atomic. */
 import { createHash } from 'node:crypto';
-import { type Access, toWrite } from '../../api/auth/access.js';
-import { collectionTypeOf } from '../../api/format/collection-codec.js';
-import type { ApiError, KvRequest, ListedItem } from '../../api/index.js';
-import { UNLIMITED, workOf } from '../../api/limits/allowance.js';
-import { MAX_BATCH_OPS } from '../../api/limits/cluster-limits.js';
-import { databasePrefix, REDIS_DATABASES } from '../../api/redis/redis-keys.js';
-import { grantedPrefixes, prefixRange } from '../keyspace/grants.js';
-import { KeyWalk } from '../keyspace/key-walk.js';
-import { Glob } from '../protocol/glob.js';
+import { type Access, toWrite } from '../../api/auth/access.ts';
+import { collectionTypeOf } from '../../api/format/collection-codec.ts';
+import type { ApiError, KvRequest, ListedItem } from '../../api/index.ts';
+import { UNLIMITED, workOf } from '../../api/limits/allowance.ts';
+import { MAX_BATCH_OPS } from '../../api/limits/cluster-limits.ts';
+import { databasePrefix, REDIS_DATABASES } from '../../api/redis/redis-keys.ts';
+import { grantedPrefixes, prefixRange } from '../keyspace/grants.ts';
+import { KeyWalk } from '../keyspace/key-walk.ts';
+import { Glob } from '../protocol/glob.ts';
 import {
   type Bytes,
   CommandError,
@@ -18,9 +18,9 @@ import {
   partialDeletion,
   type Reply,
   replyOf,
-} from '../protocol/reply.js';
-import { keyword, scanCursor, scanOptions, syntaxError } from './arguments.js';
-import { type Args, defineCommands, runInTurn, type ServeContext, type Session } from './definition.js';
+} from '../protocol/reply.ts';
+import { keyword, scanCursor, scanOptions, syntaxError } from './arguments.ts';
+import { type Args, defineCommands, runInTurn, type ServeContext, type Session } from './definition.ts';
 
 /** With smaller pages, most of what each shard returns would be read again. */
 const PAGE_KEYS = 10_000;

@@ -1,8 +1,8 @@
 /** What an entry of the command table consists of, and what it may use. */
-import type { Caller, Requirement } from '../../api/auth/access.js';
-import type { Idempotency, KeyEstimate, KvOutcome, KvRequest, KvService, RequestContext } from '../../api/index.js';
-import type { Snapshot, Workspace } from '../keyspace/workspace.js';
-import type { Bytes, Protocol, Reply } from '../protocol/reply.js';
+import type { Caller, Requirement } from '../../api/auth/access.ts';
+import type { Idempotency, KeyEstimate, KvOutcome, KvRequest, KvService, RequestContext } from '../../api/index.ts';
+import type { Snapshot, Workspace } from '../keyspace/workspace.ts';
+import type { Bytes, Protocol, Reply } from '../protocol/reply.ts';
 
 /** A command's name and its arguments, as sent. */
 export type Args = readonly Bytes[];

@@ -1,7 +1,7 @@
 /** The commands on keys of any type. */
-import type { Workspace } from '../keyspace/workspace.js';
-import { CommandError, OK, type Reply } from '../protocol/reply.js';
-import { choice, deadlineOf, integer, keyword, syntaxError, TIME_UNITS, type TimeUnit, untilNul } from './arguments.js';
+import type { Workspace } from '../keyspace/workspace.ts';
+import { CommandError, OK, type Reply } from '../protocol/reply.ts';
+import { choice, deadlineOf, integer, keyword, syntaxError, TIME_UNITS, type TimeUnit, untilNul } from './arguments.ts';
 import {
   ALL_KEYS,
   type Args,
@@ -11,7 +11,7 @@ import {
   reading,
   TWO_KEYS,
   writing,
-} from './definition.js';
+} from './definition.ts';
 
 const DIRECT_DELETE: DirectCall = {
   request: (key, idempotency) => ({ kind: 'delete', key, condition: { kind: 'none' }, idempotency }),

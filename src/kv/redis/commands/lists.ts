@@ -1,6 +1,6 @@
 /** The commands on lists. */
-import type { Workspace } from '../keyspace/workspace.js';
-import { type Bytes, CommandError, NULL_ARRAY, OK, type Reply, toBuffer } from '../protocol/reply.js';
+import type { Workspace } from '../keyspace/workspace.ts';
+import { type Bytes, CommandError, NULL_ARRAY, OK, type Reply, toBuffer } from '../protocol/reply.ts';
 import {
   arityError,
   atLeast,
@@ -11,8 +11,8 @@ import {
   multiPop,
   negatable,
   syntaxError,
-} from './arguments.js';
-import { type Args, defineCommands, reading, TWO_KEYS, writing } from './definition.js';
+} from './arguments.ts';
+import { type Args, defineCommands, reading, TWO_KEYS, writing } from './definition.ts';
 
 const ENDS = ['left', 'right'] as const;
 type End = (typeof ENDS)[number];

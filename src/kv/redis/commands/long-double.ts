@@ -2,8 +2,8 @@
  * The arithmetic of INCRBYFLOAT. Valkey computes with the 64-bit significand of an x87 `long double` and prints 17
  * decimals, so 0.1 + 0.2 is 0.3 there. With a JavaScript number, it would be 0.30000000000000004.
  */
-import type { Budget } from '../keyspace/collection.js';
-import { type Bytes, CommandError } from '../protocol/reply.js';
+import type { Budget } from '../keyspace/collection.ts';
+import { type Bytes, CommandError } from '../protocol/reply.ts';
 
 /** A fraction with a positive denominator, or an infinity. */
 export type LongDouble = { readonly numerator: bigint; readonly denominator: bigint } | 'infinite';

@@ -1,9 +1,9 @@
 /** The commands that publish and subscribe. */
-import { REDIS_PREFIX } from '../../api/redis/redis-keys.js';
-import { checkChannel } from '../keyspace/channels.js';
-import { grantedPrefixes } from '../keyspace/grants.js';
-import { Glob } from '../protocol/glob.js';
-import { type Bytes, CommandError, type Reply } from '../protocol/reply.js';
+import { REDIS_PREFIX } from '../../api/redis/redis-keys.ts';
+import { checkChannel } from '../keyspace/channels.ts';
+import { grantedPrefixes } from '../keyspace/grants.ts';
+import { Glob } from '../protocol/glob.ts';
+import { type Bytes, CommandError, type Reply } from '../protocol/reply.ts';
 import {
   type Args,
   type CensusQuery,
@@ -13,7 +13,7 @@ import {
   type ServeContext,
   type Session,
   type TopicKind,
-} from './definition.js';
+} from './definition.ts';
 
 /** Matching this long takes about half a second. */
 const MAX_MATCH_STEPS = 100_000_000;

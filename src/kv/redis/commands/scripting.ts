@@ -1,7 +1,7 @@
 /** The commands for Lua scripts. Those that run or compile one have no function: see `Session.scripts`. */
-import { CommandError, OK } from '../protocol/reply.js';
-import { keyword } from './arguments.js';
-import { defineCommands } from './definition.js';
+import { CommandError, OK } from '../protocol/reply.ts';
+import { keyword } from './arguments.ts';
+import { defineCommands } from './definition.ts';
 
 export const SCRIPT_COMMANDS = defineCommands('scripting', [
   ...['eval', 'eval_ro', 'evalsha', 'evalsha_ro'].map(

@@ -1,12 +1,12 @@
 /** The commands that describe the server. Libraries call them when they connect. */
-import type { KeyEstimate } from '../../api/index.js';
-import { REDIS_DATABASES } from '../../api/redis/redis-keys.js';
-import { Glob } from '../protocol/glob.js';
-import { type Bytes, CommandError, OK, type Reply } from '../protocol/reply.js';
-import { ArityError, keyword, syntaxError } from './arguments.js';
-import { REDIS_VERSION } from './connection.js';
-import { type Args, type Command, defineCommands, keysOf, type Session } from './definition.js';
-import { argumentDocs, SYNTAX } from './syntax.js';
+import type { KeyEstimate } from '../../api/index.ts';
+import { REDIS_DATABASES } from '../../api/redis/redis-keys.ts';
+import { Glob } from '../protocol/glob.ts';
+import { type Bytes, CommandError, OK, type Reply } from '../protocol/reply.ts';
+import { ArityError, keyword, syntaxError } from './arguments.ts';
+import { REDIS_VERSION } from './connection.ts';
+import { type Args, type Command, defineCommands, keysOf, type Session } from './definition.ts';
+import { argumentDocs, SYNTAX } from './syntax.ts';
 
 const MAX_PATTERNS = 64;
 const NOTIFY_SETTING = 'notify-keyspace-events';

@@ -1,10 +1,10 @@
 /** Unions, intersections and differences of sets and sorted sets. */
-import { byRank, Hash, memberCost, type SortedSet, scored } from '../keyspace/collection.js';
-import type { Workspace } from '../keyspace/workspace.js';
-import { type Bytes, CommandError, ELEMENT_BYTES, type Reply } from '../protocol/reply.js';
-import { atLeast, choice, double, integer, keyCount, keyword, syntaxError } from './arguments.js';
-import { ALL_KEYS, type Args, defineCommands, reading, writing } from './definition.js';
-import { rankedReply, storeRanked } from './sorted-sets.js';
+import { byRank, Hash, memberCost, type SortedSet, scored } from '../keyspace/collection.ts';
+import type { Workspace } from '../keyspace/workspace.ts';
+import { type Bytes, CommandError, ELEMENT_BYTES, type Reply } from '../protocol/reply.ts';
+import { atLeast, choice, double, integer, keyCount, keyword, syntaxError } from './arguments.ts';
+import { ALL_KEYS, type Args, defineCommands, reading, writing } from './definition.ts';
+import { rankedReply, storeRanked } from './sorted-sets.ts';
 
 const OPERATIONS = ['union', 'inter', 'diff'] as const;
 type Operation = (typeof OPERATIONS)[number];

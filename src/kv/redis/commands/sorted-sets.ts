@@ -1,8 +1,8 @@
 /** The commands on one sorted set. */
-import { memberCost, type Scored, SortedSet, scored } from '../keyspace/collection.js';
-import type { Workspace } from '../keyspace/workspace.js';
-import { formatNumber, parseDouble } from '../protocol/double.js';
-import { type Bytes, CommandError, NULL_ARRAY, type Reply } from '../protocol/reply.js';
+import { memberCost, type Scored, SortedSet, scored } from '../keyspace/collection.ts';
+import type { Workspace } from '../keyspace/workspace.ts';
+import { formatNumber, parseDouble } from '../protocol/double.ts';
+import { type Bytes, CommandError, NULL_ARRAY, type Reply } from '../protocol/reply.ts';
 import {
   arityError,
   atLeast,
@@ -13,9 +13,9 @@ import {
   keyword,
   multiPop,
   syntaxError,
-} from './arguments.js';
-import { picking, remove, removing, scanning } from './collections.js';
-import { type Args, defineCommands, reading, TWO_KEYS, writing } from './definition.js';
+} from './arguments.ts';
+import { picking, remove, removing, scanning } from './collections.ts';
+import { type Args, defineCommands, reading, TWO_KEYS, writing } from './definition.ts';
 
 const ENDS = ['min', 'max'] as const;
 const ADD_OPTIONS = ['nx', 'xx', 'gt', 'lt', 'ch', 'incr'];

@@ -1,8 +1,8 @@
 /** The commands on strings. Every value that is not a collection is a string, whatever its content type. */
 
-import { collectionTypeOf } from '../../api/format/collection-codec.js';
-import type { Condition, KvOutcome } from '../../api/index.js';
-import { checkValueBytes } from '../keyspace/limits.js';
+import { collectionTypeOf } from '../../api/format/collection-codec.ts';
+import type { Condition, KvOutcome } from '../../api/index.ts';
+import { checkValueBytes } from '../keyspace/limits.ts';
 import {
   type Deadline,
   expiryOf,
@@ -10,9 +10,9 @@ import {
   type Snapshot,
   STRING_CONTENT_TYPE,
   type Workspace,
-} from '../keyspace/workspace.js';
-import { type Bytes, CommandError, OK, type Reply, toBuffer } from '../protocol/reply.js';
-import { MAX_VALKEY_BULK_BYTES } from '../protocol/request-parser.js';
+} from '../keyspace/workspace.ts';
+import { type Bytes, CommandError, OK, type Reply, toBuffer } from '../protocol/reply.ts';
+import { MAX_VALKEY_BULK_BYTES } from '../protocol/request-parser.ts';
 import {
   addIntegers,
   arityError,
@@ -23,9 +23,9 @@ import {
   syntaxError,
   TIME_UNITS,
   type TimeUnit,
-} from './arguments.js';
-import { ALL_KEYS, type Args, type Command, type DirectCall, defineCommands } from './definition.js';
-import { addLongDoubles, longDouble } from './long-double.js';
+} from './arguments.ts';
+import { ALL_KEYS, type Args, type Command, type DirectCall, defineCommands } from './definition.ts';
+import { addLongDoubles, longDouble } from './long-double.ts';
 
 const PAIRS = { first: 1, last: -1, step: 2 };
 const CONDITIONS = {

@@ -1,5 +1,5 @@
 /** The arguments of the commands, for COMMAND DOCS and HELP. valkey-cli builds its hints and completion from them. */
-import type { Reply } from '../protocol/reply.js';
+import type { Reply } from '../protocol/reply.ts';
 
 const EXPIRY = 'EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds';
 const SCAN = 'cursor [MATCH pattern] [COUNT count]';

@@ -1,20 +1,20 @@
 /** The table of all commands. Arity, key positions, permissions, COMMAND and the list in docs/redis.md follow from it. */
 
-import { CommandError } from '../protocol/reply.js';
-import { arityError, keyword, UnknownCommandError, untilNul } from './arguments.js';
-import { HASH_COMMANDS, SET_COMMANDS } from './collections.js';
-import { BLOCK_COMMANDS, CONNECTION_COMMANDS } from './connection.js';
-import { DATABASE_COMMANDS } from './database.js';
-import type { Args, Command } from './definition.js';
-import { KEY_COMMANDS } from './keys.js';
-import { LIST_COMMANDS } from './lists.js';
-import { PUBSUB_COMMANDS } from './pubsub.js';
-import { SCRIPT_COMMANDS } from './scripting.js';
-import { introspectionCommands, SERVER_COMMANDS } from './server.js';
-import { SET_OPERATIONS } from './set-operations.js';
-import { SORTED_SET_COMMANDS } from './sorted-sets.js';
-import { STRING_COMMANDS } from './strings.js';
-import { UNSUPPORTED } from './unsupported.js';
+import { CommandError } from '../protocol/reply.ts';
+import { arityError, keyword, UnknownCommandError, untilNul } from './arguments.ts';
+import { HASH_COMMANDS, SET_COMMANDS } from './collections.ts';
+import { BLOCK_COMMANDS, CONNECTION_COMMANDS } from './connection.ts';
+import { DATABASE_COMMANDS } from './database.ts';
+import type { Args, Command } from './definition.ts';
+import { KEY_COMMANDS } from './keys.ts';
+import { LIST_COMMANDS } from './lists.ts';
+import { PUBSUB_COMMANDS } from './pubsub.ts';
+import { SCRIPT_COMMANDS } from './scripting.ts';
+import { introspectionCommands, SERVER_COMMANDS } from './server.ts';
+import { SET_OPERATIONS } from './set-operations.ts';
+import { SORTED_SET_COMMANDS } from './sorted-sets.ts';
+import { STRING_COMMANDS } from './strings.ts';
+import { UNSUPPORTED } from './unsupported.ts';
 
 export const COMMANDS: readonly Command[] = [
   ...CONNECTION_COMMANDS,

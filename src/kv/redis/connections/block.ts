@@ -1,14 +1,14 @@
 /** Collects commands into a step: a single one, or those between MULTI and EXEC. */
-import type { Principal, Requirement } from '../../api/auth/access.js';
-import { MAX_KEY_BYTES, MAX_STEP_KEYS } from '../../api/limits/cluster-limits.js';
-import { databaseNumber, databaseWideError } from '../commands/arguments.js';
-import { type Args, type Command, keysOf } from '../commands/definition.js';
-import { requirementsFor } from '../keyspace/grants.js';
-import { tooManyKeys } from '../keyspace/limits.js';
-import { nameOf } from '../keyspace/workspace.js';
-import { type Bytes, CommandError, ELEMENT_BYTES, replyOf } from '../protocol/reply.js';
-import type { SessionScripts } from '../scripts/session-scripts.js';
-import { isScriptUse, type Step } from '../steps/step.js';
+import type { Principal, Requirement } from '../../api/auth/access.ts';
+import { MAX_KEY_BYTES, MAX_STEP_KEYS } from '../../api/limits/cluster-limits.ts';
+import { databaseNumber, databaseWideError } from '../commands/arguments.ts';
+import { type Args, type Command, keysOf } from '../commands/definition.ts';
+import { requirementsFor } from '../keyspace/grants.ts';
+import { tooManyKeys } from '../keyspace/limits.ts';
+import { nameOf } from '../keyspace/workspace.ts';
+import { type Bytes, CommandError, ELEMENT_BYTES, replyOf } from '../protocol/reply.ts';
+import type { SessionScripts } from '../scripts/session-scripts.ts';
+import { isScriptUse, type Step } from '../steps/step.ts';
 
 /** A command whose arguments have passed the checks that need no data. */
 export interface Call {

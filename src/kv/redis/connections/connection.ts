@@ -6,22 +6,22 @@
  */
 
 import type { Socket } from 'node:net';
-import type { Caller } from '../../api/auth/access.js';
-import { ERRORS } from '../../api/errors.js';
-import type { ApiError } from '../../api/index.js';
-import { UNCOUNTED_BYTES } from '../../api/limits/allowance.js';
-import { MAX_NARROW_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../api/limits/cluster-limits.js';
-import type { ApiMetrics, RequestLog } from '../../api/telemetry/request-observers.js';
-import type { Tracer } from '../../api/telemetry/tracing.js';
-import { BYTES_PER_MS, Claim, type PoolReservation, STALLED_MS } from '../../server/admission/byte-pool.js';
-import { type ClientGate, TOO_MANY_REQUESTS } from '../../server/admission/client-gate.js';
-import { type Client, RequestClaim } from '../../server/admission/clients.js';
-import { MAX_CLOSING_MS } from '../../server/admission/connection-drain.js';
-import { IDLE_MS } from '../../server/admission/connection-limit.js';
-import { ABANDONED, isAbandoned } from '../../server/admission/pause-guard.js';
-import { keyword } from '../commands/arguments.js';
-import type { Command } from '../commands/definition.js';
-import { requestBytesMax } from '../keyspace/limits.js';
+import type { Caller } from '../../api/auth/access.ts';
+import { ERRORS } from '../../api/errors.ts';
+import type { ApiError } from '../../api/index.ts';
+import { UNCOUNTED_BYTES } from '../../api/limits/allowance.ts';
+import { MAX_NARROW_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../api/limits/cluster-limits.ts';
+import type { ApiMetrics, RequestLog } from '../../api/telemetry/request-observers.ts';
+import type { Tracer } from '../../api/telemetry/tracing.ts';
+import { BYTES_PER_MS, Claim, type PoolReservation, STALLED_MS } from '../../server/admission/byte-pool.ts';
+import { type ClientGate, TOO_MANY_REQUESTS } from '../../server/admission/client-gate.ts';
+import { type Client, RequestClaim } from '../../server/admission/clients.ts';
+import { MAX_CLOSING_MS } from '../../server/admission/connection-drain.ts';
+import { IDLE_MS } from '../../server/admission/connection-limit.ts';
+import { ABANDONED, isAbandoned } from '../../server/admission/pause-guard.ts';
+import { keyword } from '../commands/arguments.ts';
+import type { Command } from '../commands/definition.ts';
+import { requestBytesMax } from '../keyspace/limits.ts';
 import {
   type Bytes,
   CommandError,
@@ -31,18 +31,18 @@ import {
   errorReply,
   isError,
   type Reply,
-} from '../protocol/reply.js';
+} from '../protocol/reply.ts';
 import {
   ANONYMOUS_PARSER_LIMITS,
   ProtocolError,
   parserLimits,
   type Request,
   RequestParser,
-} from '../protocol/request-parser.js';
-import type { ClientAccount } from '../pubsub/feed.js';
-import type { Call } from './block.js';
-import { PIPELINE_GAP_MS, RetryGuard, type RetryGuardOptions } from './retry-guard.js';
-import { ClientSession, type Peer, type SessionServices } from './session.js';
+} from '../protocol/request-parser.ts';
+import type { ClientAccount } from '../pubsub/feed.ts';
+import type { Call } from './block.ts';
+import { PIPELINE_GAP_MS, RetryGuard, type RetryGuardOptions } from './retry-guard.ts';
+import { ClientSession, type Peer, type SessionServices } from './session.ts';
 
 /** What a paused socket may have read already. */
 const PAUSED_BYTES = 160 * 1024;
@@ -473,7 +473,7 @@ export class Connection implements Peer {
     this.#lastError = undefined;
     const { caller } = this.#session;
     const inTurn = (work: () => void): void => client.turns.run(work);
-    this.#session
+    void this.#session
       .advance({ caller, allowance: claim, span, isCancelled: this.#isClosed, inTurn })
       .catch((error: unknown) => this.#onFailure(error))
       .then(() => {

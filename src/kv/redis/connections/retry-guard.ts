@@ -3,8 +3,8 @@
  * which would apply the later commands twice. So the reply is held until the pipeline has ended, and becomes an error
  * that no client retries if a later command takes effect. See docs/design/redis.md.
  */
-import type { Command } from '../commands/definition.js';
-import { type Bytes, isError, isTryAgain, type Reply } from '../protocol/reply.js';
+import type { Command } from '../commands/definition.ts';
+import { type Bytes, isError, isTryAgain, type Reply } from '../protocol/reply.ts';
 
 /** A pipeline has ended once its client has sent nothing for this long. TCP resends a lost packet after about 200 ms. */
 export const PIPELINE_GAP_MS = 250;

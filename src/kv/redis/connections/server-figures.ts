@@ -1,12 +1,12 @@
 /** Collects the figures of INFO, which must not depend on the node that a load balancer has chosen. */
 import { LRUCache } from 'lru-cache';
 import * as z from 'zod';
-import type { Caller } from '../../api/auth/access.js';
-import type { KeyEstimate, KvService } from '../../api/index.js';
-import { databasePrefix, REDIS_DATABASES } from '../../api/redis/redis-keys.js';
-import type { Figures, Totals } from '../commands/definition.js';
-import { grantedPrefixes } from '../keyspace/grants.js';
-import { toBuffer } from '../protocol/reply.js';
+import type { Caller } from '../../api/auth/access.ts';
+import type { KeyEstimate, KvService } from '../../api/index.ts';
+import { databasePrefix, REDIS_DATABASES } from '../../api/redis/redis-keys.ts';
+import type { Figures, Totals } from '../commands/definition.ts';
+import { grantedPrefixes } from '../keyspace/grants.ts';
+import { toBuffer } from '../protocol/reply.ts';
 
 /** Some clients send INFO whenever they connect, so an outage must not delay it for long. */
 const TIMEOUT_MS = { totals: 500, keys: 2_000, keysInBackground: 20_000 } as const;

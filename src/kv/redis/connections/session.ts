@@ -3,14 +3,14 @@
  * steps are submitted together, so that a pipeline needs few commits.
  */
 
-import type { AuthService, Caller, Requirement } from '../../api/auth/access.js';
-import type { RequestContext } from '../../api/index.js';
-import { MAX_NARROW_TXN_KEYS, MAX_STEP_KEYS, MAX_TXN_KEYS } from '../../api/limits/cluster-limits.js';
-import { arityError, keyword } from '../commands/arguments.js';
-import { type Args, type Command, type NodeServices, runInTurn, type Session } from '../commands/definition.js';
-import { findCommand } from '../commands/table.js';
-import { requestBytesMax } from '../keyspace/limits.js';
-import { nameOf } from '../keyspace/workspace.js';
+import type { AuthService, Caller, Requirement } from '../../api/auth/access.ts';
+import type { RequestContext } from '../../api/index.ts';
+import { MAX_NARROW_TXN_KEYS, MAX_STEP_KEYS, MAX_TXN_KEYS } from '../../api/limits/cluster-limits.ts';
+import { arityError, keyword } from '../commands/arguments.ts';
+import { type Args, type Command, type NodeServices, runInTurn, type Session } from '../commands/definition.ts';
+import { findCommand } from '../commands/table.ts';
+import { requestBytesMax } from '../keyspace/limits.ts';
+import { nameOf } from '../keyspace/workspace.ts';
 import {
   type Bytes,
   CommandError,
@@ -27,20 +27,20 @@ import {
   type Reply,
   replyBytes,
   replyOf,
-} from '../protocol/reply.js';
-import type { Request } from '../protocol/request-parser.js';
-import type { Hub } from '../pubsub/hub.js';
-import { publish } from '../pubsub/publish.js';
-import { type Outlet, Subscriber } from '../pubsub/subscriber.js';
-import { SessionScripts } from '../scripts/session-scripts.js';
-import type { SharedScripts } from '../scripts/shared-scripts.js';
-import type { Executor } from '../steps/executor.js';
-import { MAX_SHARED_BYTES, type Requester } from '../steps/jobs.js';
-import { firstSegmentOrAll } from '../steps/segments.js';
-import type { Step, StepResult } from '../steps/step.js';
-import { contextOf } from '../steps/store.js';
-import { Block, type Call, callOf, checkKeyCount, isDeletion, requirementsOf, stepOf } from './block.js';
-import { WaitBudget } from './wait-budget.js';
+} from '../protocol/reply.ts';
+import type { Request } from '../protocol/request-parser.ts';
+import type { Hub } from '../pubsub/hub.ts';
+import { publish } from '../pubsub/publish.ts';
+import { type Outlet, Subscriber } from '../pubsub/subscriber.ts';
+import { SessionScripts } from '../scripts/session-scripts.ts';
+import type { SharedScripts } from '../scripts/shared-scripts.ts';
+import type { Executor } from '../steps/executor.ts';
+import { MAX_SHARED_BYTES, type Requester } from '../steps/jobs.ts';
+import { firstSegmentOrAll } from '../steps/segments.ts';
+import type { Step, StepResult } from '../steps/step.ts';
+import { contextOf } from '../steps/store.ts';
+import { Block, type Call, callOf, checkKeyCount, isDeletion, requirementsOf, stepOf } from './block.ts';
+import { WaitBudget } from './wait-budget.ts';
 
 const MAX_PIPELINE = 1_000;
 /** How long a connection caches its token's grants and limits. `Caller.check` always uses the current grants. */

@@ -3,13 +3,13 @@
  * otherwise wait for the whole timeout again. A deadline from the time of arrival would also fail a healthy pipeline
  * that is merely long, so only the time that is lost to an outage counts. See docs/design/redis.md.
  */
-import { REQUEST_TIMEOUT_MS } from '../../api/limits/cluster-limits.js';
-import { type Bytes, type ErrorReply, errorReply, isTransient, type Reply } from '../protocol/reply.js';
-import { wantsNotifications } from '../pubsub/audience.js';
-import { DEADLINE_SLACK_MS, extraTimeoutMs, MIN_ATTEMPT_MS } from '../steps/jobs.js';
-import { hasFailed, type Step, type StepResult, usesKeys } from '../steps/step.js';
-import { isOnShard, type Store, unreachableError } from '../steps/store.js';
-import type { Call } from './block.js';
+import { REQUEST_TIMEOUT_MS } from '../../api/limits/cluster-limits.ts';
+import { type Bytes, type ErrorReply, errorReply, isTransient, type Reply } from '../protocol/reply.ts';
+import { wantsNotifications } from '../pubsub/audience.ts';
+import { DEADLINE_SLACK_MS, extraTimeoutMs, MIN_ATTEMPT_MS } from '../steps/jobs.ts';
+import { hasFailed, type Step, type StepResult, usesKeys } from '../steps/step.ts';
+import { isOnShard, type Store, unreachableError } from '../steps/store.ts';
+import type { Call } from './block.ts';
 
 /** A batch that ends sooner has not run into a timeout. The shortest is that for memory: half of `MIN_ATTEMPT_MS`. */
 const MIN_WAIT_MS = 400;

@@ -1,10 +1,10 @@
 /** Relates channels to keys, so that a token's grants apply to them. See docs/design/redis.md. */
-import { type Principal, toWrite } from '../../api/auth/access.js';
-import type { Message } from '../../api/index.js';
-import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
-import { databasePrefix, REDIS_DATABASES, REDIS_PREFIX } from '../../api/redis/redis-keys.js';
-import { type Bytes, CommandError, toBuffer } from '../protocol/reply.js';
-import { prefixRange } from './grants.js';
+import { type Principal, toWrite } from '../../api/auth/access.ts';
+import type { Message } from '../../api/index.ts';
+import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.ts';
+import { databasePrefix, REDIS_DATABASES, REDIS_PREFIX } from '../../api/redis/redis-keys.ts';
+import { type Bytes, CommandError, toBuffer } from '../protocol/reply.ts';
+import { prefixRange } from './grants.ts';
 
 /** Leaves room for the notifications of the longest key. */
 const MAX_CHANNEL_BYTES = MAX_KEY_BYTES + 16;

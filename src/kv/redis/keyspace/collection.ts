@@ -1,11 +1,11 @@
 /** Hashes, sets, lists and sorted sets in memory, and a cache that saves decoding a large one for each command. */
 
 import { LRUCache } from 'lru-cache';
-import { countWhile } from '../../../raft/sorted-rows.js';
-import { type CollectionType, decodeItems, encodedItemBytes, encodeItems } from '../../api/format/collection-codec.js';
-import { formatNumber, parseDouble } from '../protocol/double.js';
-import { type Bytes, CommandError, ELEMENT_BYTES } from '../protocol/reply.js';
-import { checkValueBytes } from './limits.js';
+import { countWhile } from '../../../raft/sorted-rows.ts';
+import { type CollectionType, decodeItems, encodedItemBytes, encodeItems } from '../../api/format/collection-codec.ts';
+import { formatNumber, parseDouble } from '../protocol/double.ts';
+import { type Bytes, CommandError, ELEMENT_BYTES } from '../protocol/reply.ts';
+import { checkValueBytes } from './limits.ts';
 
 /** A smaller collection is fetched and decoded about as fast as it is looked up in a cache. */
 export const MIN_CACHED_BYTES = 4_096;

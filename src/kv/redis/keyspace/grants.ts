@@ -1,8 +1,8 @@
 /** Finds the part of the key space that a token may use. */
-import type { Access, Principal, Requirement } from '../../api/auth/access.js';
-import { rangeOf } from '../../api/data/key-range.js';
-import type { KeyRange } from '../../api/index.js';
-import { type Bytes, toBuffer } from '../protocol/reply.js';
+import type { Access, Principal, Requirement } from '../../api/auth/access.ts';
+import { rangeOf } from '../../api/data/key-range.ts';
+import type { KeyRange } from '../../api/index.ts';
+import { type Bytes, toBuffer } from '../protocol/reply.ts';
 
 export const prefixRange = (prefix: Bytes): KeyRange => rangeOf({ kind: 'prefix', bytes: toBuffer(prefix) });
 

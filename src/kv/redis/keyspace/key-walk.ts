@@ -1,10 +1,10 @@
 /** Reads the names with some prefixes in order, a page at a time. */
 
-import { LIST_KEYS } from '../../api/data/key-range.js';
-import type { KeyRange, KvService, ListedItem, ListRangeRequest, RequestContext } from '../../api/index.js';
-import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
-import { type Bytes, CommandError, errorReply, toBuffer } from '../protocol/reply.js';
-import { prefixRange } from './grants.js';
+import { LIST_KEYS } from '../../api/data/key-range.ts';
+import type { KeyRange, KvService, ListedItem, ListRangeRequest, RequestContext } from '../../api/index.ts';
+import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.ts';
+import { type Bytes, CommandError, errorReply, toBuffer } from '../protocol/reply.ts';
+import { prefixRange } from './grants.ts';
 
 export class KeyWalk {
   readonly #kv: KvService;

@@ -1,6 +1,6 @@
 /** The limits of one atomic step, and the errors that name them. See docs/redis.md. */
-import { MAX_STEP_KEYS, MAX_TXN_KEYS, MAX_TXN_RESULT_BYTES } from '../../api/limits/cluster-limits.js';
-import { CommandError, type ErrorReply } from '../protocol/reply.js';
+import { MAX_STEP_KEYS, MAX_TXN_KEYS, MAX_TXN_RESULT_BYTES } from '../../api/limits/cluster-limits.ts';
+import { CommandError, type ErrorReply } from '../protocol/reply.ts';
 
 type Use = keyof typeof MAX_STEP_KEYS;
 

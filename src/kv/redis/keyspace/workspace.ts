@@ -3,11 +3,11 @@
  * works in the thread that runs scripts. See docs/design/redis.md.
  */
 
-import { COLLECTION_CONTENT_TYPES, type CollectionType, collectionTypeOf } from '../../api/format/collection-codec.js';
-import type { Expiry, Message } from '../../api/index.js';
-import { MAX_DURATION_MS, MAX_KEY_BYTES, MAX_STEP_KEYS } from '../../api/limits/cluster-limits.js';
-import { databasePrefix } from '../../api/redis/redis-keys.js';
-import { type Bytes, CommandError, ELEMENT_BYTES, type ErrorReply } from '../protocol/reply.js';
+import { COLLECTION_CONTENT_TYPES, type CollectionType, collectionTypeOf } from '../../api/format/collection-codec.ts';
+import type { Expiry, Message } from '../../api/index.ts';
+import { MAX_DURATION_MS, MAX_KEY_BYTES, MAX_STEP_KEYS } from '../../api/limits/cluster-limits.ts';
+import { databasePrefix } from '../../api/redis/redis-keys.ts';
+import { type Bytes, CommandError, ELEMENT_BYTES, type ErrorReply } from '../protocol/reply.ts';
 import {
   type Collection,
   type CollectionOf,
@@ -15,8 +15,8 @@ import {
   emptyCollection,
   encodeCollection,
   forgetCollection,
-} from './collection.js';
-import { checkValueBytes, MAX_STEP_MEMBERS, stepBytesMax, tooManyKeys, tooManyWrittenBytes } from './limits.js';
+} from './collection.ts';
+import { checkValueBytes, MAX_STEP_MEMBERS, stepBytesMax, tooManyKeys, tooManyWrittenBytes } from './limits.ts';
 
 /** A key as it was read from the store. */
 export interface Stored {

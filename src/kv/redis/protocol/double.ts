@@ -1,5 +1,5 @@
 /** Converts doubles from and to text, as Valkey does. */
-import type { Bytes } from './reply.js';
+import type { Bytes } from './reply.ts';
 
 const DECIMAL = /^[+-]?(\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?$/i;
 

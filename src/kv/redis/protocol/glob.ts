@@ -1,5 +1,5 @@
 /** Matches the glob patterns of KEYS, SCAN and PSUBSCRIBE: `*`, `?`, `[a-z]`, `[^a]` and `\` as an escape. */
-import { type Bytes, CommandError } from './reply.js';
+import { type Bytes, CommandError } from './reply.ts';
 
 /** Matching takes up to the product of the lengths of pattern and subject. */
 const MAX_PATTERN_BYTES = 1_024;

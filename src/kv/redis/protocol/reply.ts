@@ -1,5 +1,5 @@
 /** Replies, and their encoding in RESP2 and RESP3 (https://valkey.io/topics/protocol). */
-import type { ApiError } from '../../api/index.js';
+import type { ApiError } from '../../api/index.ts';
 
 /**
  * A string with one byte per character (Latin-1). Unlike a `Buffer`, it can be the key of a map, and passes to a worker

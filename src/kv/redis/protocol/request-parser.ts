@@ -1,6 +1,6 @@
 /** Parses a connection's input into requests: arrays of bulk strings, or inline commands as typed into telnet. */
-import { MAX_VALUE_BYTES } from '../../api/limits/cluster-limits.js';
-import { type Bytes, ELEMENT_BYTES, type ErrorReply } from './reply.js';
+import { MAX_VALUE_BYTES } from '../../api/limits/cluster-limits.ts';
+import { type Bytes, ELEMENT_BYTES, type ErrorReply } from './reply.ts';
 
 export interface ParserLimits {
   /** A larger request is rejected, and the rest of it is discarded. Each argument counts `ELEMENT_BYTES` more. */

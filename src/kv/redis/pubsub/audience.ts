@@ -1,9 +1,9 @@
 /** The subscriptions of one client on this node, indexed so that a message visits only those that can match it. */
-import type { Message } from '../../api/index.js';
-import type { CensusQuery, TopicKind } from '../commands/definition.js';
-import { isNotificationChannel } from '../keyspace/channels.js';
-import { Glob } from '../protocol/glob.js';
-import { type Bytes, CommandError } from '../protocol/reply.js';
+import type { Message } from '../../api/index.ts';
+import type { CensusQuery, TopicKind } from '../commands/definition.ts';
+import { isNotificationChannel } from '../keyspace/channels.ts';
+import { Glob } from '../protocol/glob.ts';
+import { type Bytes, CommandError } from '../protocol/reply.ts';
 
 /** Bounds the steps that a client's patterns take for each byte of a message's channel. */
 const MAX_COMPLEXITY = 8_192;

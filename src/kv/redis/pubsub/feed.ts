@@ -1,12 +1,12 @@
 /** Turns a watch into keyspace notifications. The subscribers of one client share it. */
 
-import { collectionTypeOf } from '../../api/format/collection-codec.js';
-import type { ApiError, KvService, Message, WatchEvent, WatchStream } from '../../api/index.js';
-import type { Allowance } from '../../api/limits/allowance.js';
-import { runInTurn, type ServeContext } from '../commands/definition.js';
-import { notificationsOf } from '../keyspace/channels.js';
-import { type Bytes, toBuffer } from '../protocol/reply.js';
-import { contextOf } from '../steps/store.js';
+import { collectionTypeOf } from '../../api/format/collection-codec.ts';
+import type { ApiError, KvService, Message, WatchEvent, WatchStream } from '../../api/index.ts';
+import type { Allowance } from '../../api/limits/allowance.ts';
+import { runInTurn, type ServeContext } from '../commands/definition.ts';
+import { notificationsOf } from '../keyspace/channels.ts';
+import { type Bytes, toBuffer } from '../protocol/reply.ts';
+import { contextOf } from '../steps/store.ts';
 
 /** Charges memory and time to a client for something that outlasts a command: subscriptions, or their watch. */
 export interface ClientAccount extends Pick<ServeContext, 'inTurn'> {

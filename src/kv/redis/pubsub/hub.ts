@@ -1,11 +1,11 @@
 /** The subscriptions of a node's connections, and the watches that they share. See docs/design/redis.md. */
 import * as z from 'zod';
-import type { KvService, Message } from '../../api/index.js';
-import { type CensusQuery, runInTurn, type ServeContext, type TopicKind } from '../commands/definition.js';
-import { subjectOf } from '../keyspace/channels.js';
-import { type Bytes, CommandError, ELEMENT_BYTES, toBuffer } from '../protocol/reply.js';
-import { Audience, type Listener, type Topic } from './audience.js';
-import { type ClientAccount, Feed } from './feed.js';
+import type { KvService, Message } from '../../api/index.ts';
+import { type CensusQuery, runInTurn, type ServeContext, type TopicKind } from '../commands/definition.ts';
+import { subjectOf } from '../keyspace/channels.ts';
+import { type Bytes, CommandError, ELEMENT_BYTES, toBuffer } from '../protocol/reply.ts';
+import { Audience, type Listener, type Topic } from './audience.ts';
+import { type ClientAccount, Feed } from './feed.ts';
 
 /** Limits the names in a census, both those asked for and those that one node returns. */
 const MAX_CENSUS_BYTES = 2 * 1_048_576;

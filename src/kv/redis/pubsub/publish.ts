@@ -1,9 +1,9 @@
 /** Sends the messages of steps that have taken effect. */
-import type { MessageBus } from '../../api/index.js';
-import { confine } from '../keyspace/channels.js';
-import { errorReply, type Reply } from '../protocol/reply.js';
-import type { Requester } from '../steps/jobs.js';
-import type { StepResult } from '../steps/step.js';
+import type { MessageBus } from '../../api/index.ts';
+import { confine } from '../keyspace/channels.ts';
+import { errorReply, type Reply } from '../protocol/reply.ts';
+import type { Requester } from '../steps/jobs.ts';
+import type { StepResult } from '../steps/step.ts';
 
 /** Returns the results with the number of receivers as the reply of each PUBLISH, except in scripts. */
 export async function publish(

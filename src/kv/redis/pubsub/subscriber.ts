@@ -1,8 +1,8 @@
 /** The subscriptions of one connection. */
-import { type Caller, toRead } from '../../api/auth/access.js';
-import type { Message } from '../../api/index.js';
-import type { Reservation } from '../../api/limits/allowance.js';
-import { REDIS_PREFIX } from '../../api/redis/redis-keys.js';
+import { type Caller, toRead } from '../../api/auth/access.ts';
+import type { Message } from '../../api/index.ts';
+import type { Reservation } from '../../api/limits/allowance.ts';
+import { REDIS_PREFIX } from '../../api/redis/redis-keys.ts';
 import {
   type Args,
   runInTurn,
@@ -10,13 +10,13 @@ import {
   type Session,
   type Subscriptions,
   type TopicKind,
-} from '../commands/definition.js';
-import { checkChannel, subjectOf } from '../keyspace/channels.js';
-import { grantedPrefixes, prefixRange } from '../keyspace/grants.js';
-import { type Bytes, CommandError, errorReply, type Reply, toBuffer } from '../protocol/reply.js';
-import { type Topic, wantsNotifications } from './audience.js';
-import type { ClientAccount } from './feed.js';
-import type { FeedUse, Hub, Member } from './hub.js';
+} from '../commands/definition.ts';
+import { checkChannel, subjectOf } from '../keyspace/channels.ts';
+import { grantedPrefixes, prefixRange } from '../keyspace/grants.ts';
+import { type Bytes, CommandError, errorReply, type Reply, toBuffer } from '../protocol/reply.ts';
+import { type Topic, wantsNotifications } from './audience.ts';
+import type { ClientAccount } from './feed.ts';
+import type { FeedUse, Hub, Member } from './hub.ts';
 
 const MAX_SUBSCRIPTION_BYTES = 16 * 1_048_576;
 const COMMAND_PREFIX = { channel: '', pattern: 'p' } as const;

@@ -2,7 +2,7 @@
  * Corrects `struct`, `cjson` and `cmsgpack` for large numbers. The engine's `long` has 32 bits, and its casts clamp a
  * number that does not fit. The corrected functions behave as in Valkey on x86-64. See `LIBRARY` for how they are loaded.
  */
-import { compact } from './lua-runtime.js';
+import { compact } from './lua-runtime.ts';
 
 /** Takes the results of `pcall`, and raises an error as if the script had called the engine's function `name`. */
 const CHECK = compact`local function check(name, ok, ...)

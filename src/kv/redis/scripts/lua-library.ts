@@ -1,7 +1,7 @@
 /** The parts of the Lua runtime that it loads on first use. Each has its `env`, `host`, `fail` and `readonly` in scope. */
-import { REDIS_VERSION } from '../commands/connection.js';
-import { CODECS } from './lua-codecs.js';
-import { compact } from './lua-runtime.js';
+import { REDIS_VERSION } from '../commands/connection.ts';
+import { CODECS } from './lua-codecs.ts';
+import { compact } from './lua-runtime.ts';
 
 const versionNumber = (version: string): number =>
   version.split('.').reduce((sum, part) => sum * 256 + Number(part), 0);

@@ -2,12 +2,12 @@
 
 import { createHash } from 'node:crypto';
 import type { ReplyValue } from 'lua-redis-wasm';
-import { ArityError, databaseWideError, keyword, UnknownCommandError } from '../commands/arguments.js';
-import type { Args, Command } from '../commands/definition.js';
-import { findCommand } from '../commands/table.js';
-import { UNSUPPORTED } from '../commands/unsupported.js';
-import { type Snapshot, Workspace } from '../keyspace/workspace.js';
-import { formatNumber } from '../protocol/double.js';
+import { ArityError, databaseWideError, keyword, UnknownCommandError } from '../commands/arguments.ts';
+import type { Args, Command } from '../commands/definition.ts';
+import { findCommand } from '../commands/table.ts';
+import { UNSUPPORTED } from '../commands/unsupported.ts';
+import { type Snapshot, Workspace } from '../keyspace/workspace.ts';
+import { formatNumber } from '../protocol/double.ts';
 import {
   type Bytes,
   CommandError,
@@ -17,12 +17,12 @@ import {
   replyBytes,
   replyOf,
   toBuffer,
-} from '../protocol/reply.js';
-import { type Run, runStepwise, type ScriptCall, type Step, stoppedRun } from '../steps/step.js';
-import { LIBRARY } from './lua-library.js';
-import { prepareSource } from './lua-source.js';
-import { decodeResult, formatInteger, parseNumber, toLua } from './lua-values.js';
-import { NO_SCRIPT } from './session-scripts.js';
+} from '../protocol/reply.ts';
+import { type Run, runStepwise, type ScriptCall, type Step, stoppedRun } from '../steps/step.ts';
+import { LIBRARY } from './lua-library.ts';
+import { prepareSource } from './lua-source.ts';
+import { decodeResult, formatInteger, parseNumber, toLua } from './lua-values.ts';
+import { NO_SCRIPT } from './session-scripts.ts';
 
 export interface ScriptJob {
   readonly snapshot: Snapshot;

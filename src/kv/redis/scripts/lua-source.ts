@@ -1,6 +1,6 @@
 /** Adapts a script's source to the runtime, by inserting text. Line numbers stay the same. */
-import type { Bytes } from '../protocol/reply.js';
-import { REPLACED_GLOBALS, WRAPPED_LIBRARIES } from './lua-library.js';
+import type { Bytes } from '../protocol/reply.ts';
+import { REPLACED_GLOBALS, WRAPPED_LIBRARIES } from './lua-library.ts';
 
 const LEXEME = new RegExp(
   [

@@ -1,9 +1,9 @@
 /** Converts between replies and Lua's values, as Valkey does. */
 
 import type { ReplyValue } from 'lua-redis-wasm';
-import { untilNul } from '../commands/arguments.js';
-import { formatNumber } from '../protocol/double.js';
-import { type Bytes, ELEMENT_BYTES, oneLine, type Protocol, type Reply, toBuffer } from '../protocol/reply.js';
+import { untilNul } from '../commands/arguments.ts';
+import { formatNumber } from '../protocol/double.ts';
+import { type Bytes, ELEMENT_BYTES, oneLine, type Protocol, type Reply, toBuffer } from '../protocol/reply.ts';
 
 const RADIXES: Record<string, { radix: number; prefix: string }> = {
   o: { radix: 8, prefix: '0' },

@@ -1,7 +1,7 @@
 /** Caches the scripts that a node has seen, separately for each access token. */
 import { createHash } from 'node:crypto';
-import type { Bytes } from '../protocol/reply.js';
-import type { Script } from '../steps/step.js';
+import type { Bytes } from '../protocol/reply.ts';
+import type { Script } from '../steps/step.ts';
 
 const MIB = 1_048_576;
 export const MAX_TOKEN_CACHE_BYTES = 5 * MIB;

@@ -4,11 +4,11 @@
  * too long for the event loop. See docs/design/redis.md.
  */
 
-import { REQUEST_TIMEOUT_MS } from '../../api/limits/cluster-limits.js';
-import { DECODED_FACTOR } from '../keyspace/collection.js';
-import { stepBytesMax } from '../keyspace/limits.js';
-import { excessOf, fetchedBytes, type Snapshot, Workspace } from '../keyspace/workspace.js';
-import { type ErrorReply, errorReply } from '../protocol/reply.js';
+import { REQUEST_TIMEOUT_MS } from '../../api/limits/cluster-limits.ts';
+import { DECODED_FACTOR } from '../keyspace/collection.ts';
+import { stepBytesMax } from '../keyspace/limits.ts';
+import { excessOf, fetchedBytes, type Snapshot, Workspace } from '../keyspace/workspace.ts';
+import { type ErrorReply, errorReply } from '../protocol/reply.ts';
 import {
   isScriptUse,
   type Run,
@@ -17,10 +17,10 @@ import {
   type Step,
   type StoppedRun,
   stoppedRun,
-} from '../steps/step.js';
-import type { ScriptJob } from './lua-session.js';
-import type { ScriptThread } from './script-thread.js';
-import type { ScriptWorkerData, WorkerResponse } from './script-worker.js';
+} from '../steps/step.ts';
+import type { ScriptJob } from './lua-session.ts';
+import type { ScriptThread } from './script-thread.ts';
+import type { ScriptWorkerData, WorkerResponse } from './script-worker.ts';
 
 export const MAX_SCRIPT_MS = 1_000;
 /** A step that needs more processor time is slow. */

@@ -1,6 +1,6 @@
 /** A worker thread for scripts, which starts on first use and ends when it is idle or does not respond. */
 import { Worker } from 'node:worker_threads';
-import type { ScriptWorkerData, WorkerRequest, WorkerResponse } from './script-worker.js';
+import type { ScriptWorkerData, WorkerRequest, WorkerResponse } from './script-worker.ts';
 
 /** An idle thread is kept this long, because starting one takes far longer than running a script. */
 const IDLE_MS = 600_000;

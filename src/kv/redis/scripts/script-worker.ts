@@ -7,13 +7,13 @@ import { setFlagsFromString } from 'node:v8';
 import { createContext, runInNewContext, Script } from 'node:vm';
 import { parentPort, workerData } from 'node:worker_threads';
 import { type LuaEngine, LuaWasmModule, load, type ReplyValue } from 'lua-redis-wasm';
-import { collectionTypeOf } from '../../api/format/collection-codec.js';
-import { decodeCollection, MIN_CACHED_BYTES, resetCollectionCache } from '../keyspace/collection.js';
-import { replyOf } from '../protocol/reply.js';
-import type { Run } from '../steps/step.js';
-import { resizeModule } from './lua-module.js';
-import { RUNTIME } from './lua-runtime.js';
-import { LuaSession, type ScriptJob } from './lua-session.js';
+import { collectionTypeOf } from '../../api/format/collection-codec.ts';
+import { decodeCollection, MIN_CACHED_BYTES, resetCollectionCache } from '../keyspace/collection.ts';
+import { replyOf } from '../protocol/reply.ts';
+import type { Run } from '../steps/step.ts';
+import { resizeModule } from './lua-module.ts';
+import { RUNTIME } from './lua-runtime.ts';
+import { LuaSession, type ScriptJob } from './lua-session.ts';
 
 export interface ScriptWorkerData {
   /** The memory of an engine, from 8 MiB to below 1 GiB. */

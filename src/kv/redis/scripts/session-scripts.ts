@@ -1,9 +1,9 @@
 /** Finds the script that a connection's command refers to, and checks the command's other arguments. */
-import { integer, keyword } from '../commands/arguments.js';
-import type { Args, Command } from '../commands/definition.js';
-import { type Bytes, CommandError, type ErrorReply, replyOf } from '../protocol/reply.js';
-import { isScriptUse, type Script, type ScriptUse, type Step } from '../steps/step.js';
-import type { SharedScripts } from './shared-scripts.js';
+import { integer, keyword } from '../commands/arguments.ts';
+import type { Args, Command } from '../commands/definition.ts';
+import { type Bytes, CommandError, type ErrorReply, replyOf } from '../protocol/reply.ts';
+import { isScriptUse, type Script, type ScriptUse, type Step } from '../steps/step.ts';
+import type { SharedScripts } from './shared-scripts.ts';
 
 export const NO_SCRIPT = 'NOSCRIPT No matching script.';
 const SHA_LENGTH = 40;

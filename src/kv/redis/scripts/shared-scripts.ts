@@ -3,9 +3,9 @@
  * See docs/design/redis.md.
  */
 import * as z from 'zod';
-import type { PeerQueries } from '../../api/index.js';
-import { toBuffer } from '../protocol/reply.js';
-import type { ScriptCache } from './script-cache.js';
+import type { PeerQueries } from '../../api/index.ts';
+import { toBuffer } from '../protocol/reply.ts';
+import type { ScriptCache } from './script-cache.ts';
 
 /** A response ends with the script that reaches this size. */
 const PAGE_BYTES = 1_048_576;

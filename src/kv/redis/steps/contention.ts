@@ -6,12 +6,12 @@
  * After a conflict, a commit therefore *reserves* its keys before it reads: their leaders delay other writes until the
  * commit has ended. Only progress depends on that, since the commit still compares revisions. See docs/design/redis.md.
  */
-import type { Idempotency, RequestContext } from '../../api/index.js';
-import { type Bytes, toBuffer } from '../protocol/reply.js';
-import type { JobQueue } from './jobs.js';
-import type { RecentKeys } from './recent-keys.js';
-import { isScriptUse, mayBeSlow, type Step } from './step.js';
-import type { Store } from './store.js';
+import type { Idempotency, RequestContext } from '../../api/index.ts';
+import { type Bytes, toBuffer } from '../protocol/reply.ts';
+import type { JobQueue } from './jobs.ts';
+import type { RecentKeys } from './recent-keys.ts';
+import { isScriptUse, mayBeSlow, type Step } from './step.ts';
+import type { Store } from './store.ts';
 
 /**
  * A reservation normally ends with its commit. In case the node stalls first, the reservation also expires after

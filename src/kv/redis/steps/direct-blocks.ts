@@ -9,9 +9,9 @@
  */
 import { LRUCache } from 'lru-cache';
 import * as z from 'zod';
-import type { PeerQueries } from '../../api/index.js';
-import type { Bytes } from '../protocol/reply.js';
-import { RecentKeys } from './recent-keys.js';
+import type { PeerQueries } from '../../api/index.ts';
+import type { Bytes } from '../protocol/reply.ts';
+import { RecentKeys } from './recent-keys.ts';
 
 /**
  * How long `keepInQueues` lasts. It exceeds the time that a step waits for a contended key, so that blocks do not

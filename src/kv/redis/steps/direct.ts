@@ -3,15 +3,15 @@
  * an optimistic commit, it reads no snapshot first, so it takes one round trip and never has to be repeated for a
  * conflict.
  */
-import type { KvOutcome } from '../../api/index.js';
-import { type Allowance, UNCOUNTED_BYTES } from '../../api/limits/allowance.js';
-import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
-import { type DirectCall, keysOf } from '../commands/definition.js';
-import { findCommand } from '../commands/table.js';
-import type { Snapshot } from '../keyspace/workspace.js';
-import { CommandError, type Reply, toBuffer } from '../protocol/reply.js';
-import type { Step } from './step.js';
-import { bytesFound } from './store.js';
+import type { KvOutcome } from '../../api/index.ts';
+import { type Allowance, UNCOUNTED_BYTES } from '../../api/limits/allowance.ts';
+import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.ts';
+import { type DirectCall, keysOf } from '../commands/definition.ts';
+import { findCommand } from '../commands/table.ts';
+import type { Snapshot } from '../keyspace/workspace.ts';
+import { CommandError, type Reply, toBuffer } from '../protocol/reply.ts';
+import type { Step } from './step.ts';
+import { bytesFound } from './store.ts';
 
 /**
  * Returns a MULTI block as one transaction, if the block is small, watches no key, and each of its commands is an

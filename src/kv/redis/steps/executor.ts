@@ -11,20 +11,20 @@
  *   commit on any of its keys, and the queued jobs then share the next commit.
  */
 
-import type { KvService } from '../../api/index.js';
-import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../api/limits/cluster-limits.js';
-import type { DirectCall } from '../commands/definition.js';
-import { findCommand } from '../commands/table.js';
-import type { Snapshot } from '../keyspace/workspace.js';
-import { type Bytes, errorReply, replyOf, toBuffer } from '../protocol/reply.js';
-import { scriptsOf } from './contention.js';
-import { directBlock, directReply } from './direct.js';
-import { DirectBlocks } from './direct-blocks.js';
-import { DEADLINE_SLACK_MS, extraTimeoutMs, type Job, JobQueue, namesOf, type Requester } from './jobs.js';
-import { OptimisticCommit, type OptimisticCommitServices } from './optimistic-commit.js';
-import { RecentKeys } from './recent-keys.js';
-import { mayBeSlow, plainResult, type Step, type StepResult } from './step.js';
-import { contextOf, Store } from './store.js';
+import type { KvService } from '../../api/index.ts';
+import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../api/limits/cluster-limits.ts';
+import type { DirectCall } from '../commands/definition.ts';
+import { findCommand } from '../commands/table.ts';
+import type { Snapshot } from '../keyspace/workspace.ts';
+import { type Bytes, errorReply, replyOf, toBuffer } from '../protocol/reply.ts';
+import { scriptsOf } from './contention.ts';
+import { directBlock, directReply } from './direct.ts';
+import { DirectBlocks } from './direct-blocks.ts';
+import { DEADLINE_SLACK_MS, extraTimeoutMs, type Job, JobQueue, namesOf, type Requester } from './jobs.ts';
+import { OptimisticCommit, type OptimisticCommitServices } from './optimistic-commit.ts';
+import { RecentKeys } from './recent-keys.ts';
+import { mayBeSlow, plainResult, type Step, type StepResult } from './step.ts';
+import { contextOf, Store } from './store.ts';
 
 interface ExecutorOptions extends Pick<OptimisticCommitServices, 'scripts' | 'valueBytes' | 'monotonicMs' | 'random'> {
   readonly kv: KvService;

@@ -3,14 +3,14 @@
  * MULTI block. `JobQueue` chooses the jobs that share one `OptimisticCommit`, and passes their results back.
  */
 
-import type { Caller } from '../../api/auth/access.js';
-import type { Writer } from '../../api/auth/audited-write.js';
-import type { Allowance } from '../../api/limits/allowance.js';
-import { MAX_TXN_KEYS } from '../../api/limits/cluster-limits.js';
-import type { Span } from '../../api/telemetry/tracing.js';
-import type { ServeContext } from '../commands/definition.js';
-import type { Bytes } from '../protocol/reply.js';
-import { hasFailed, plainResult, type Step, type StepResult } from './step.js';
+import type { Caller } from '../../api/auth/access.ts';
+import type { Writer } from '../../api/auth/audited-write.ts';
+import type { Allowance } from '../../api/limits/allowance.ts';
+import { MAX_TXN_KEYS } from '../../api/limits/cluster-limits.ts';
+import type { Span } from '../../api/telemetry/tracing.ts';
+import type { ServeContext } from '../commands/definition.ts';
+import type { Bytes } from '../protocol/reply.ts';
+import { hasFailed, plainResult, type Step, type StepResult } from './step.ts';
 
 /** Steps share a commit up to this total size of their arguments. */
 export const MAX_SHARED_BYTES = 1_048_576;

@@ -10,24 +10,24 @@
  * fewer steps, or skip failed steps. Sharing a commit must not change a step's result, so a step fails only for an
  * error that it would also have met alone. See docs/design/redis.md.
  */
-import { type Caller, toRead, toWrite } from '../../api/auth/access.js';
-import type { ApiError, RequestContext } from '../../api/index.js';
-import { READ_COPIES, type Reservation } from '../../api/limits/allowance.js';
-import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../api/limits/cluster-limits.js';
-import { keyword } from '../commands/arguments.js';
-import { runInTurn } from '../commands/definition.js';
-import { findCommand } from '../commands/table.js';
-import { subjectOf } from '../keyspace/channels.js';
-import { requirementsFor } from '../keyspace/grants.js';
-import { KEY_BYTES, stepBytesMax } from '../keyspace/limits.js';
-import { INTERRUPTED, type Snapshot } from '../keyspace/workspace.js';
-import { type Bytes, errorReply, toBuffer } from '../protocol/reply.js';
-import { Contention, type ContentionServices } from './contention.js';
-import { DEADLINE_SLACK_MS, type JobQueue, MIN_ATTEMPT_MS, type Requester } from './jobs.js';
-import { countReceivers, probesOf } from './receivers.js';
-import type { CompletedRun, Run, ScriptRunner, Step, StoppedRun } from './step.js';
-import { hasFailed, plainResult, runSteps, usesKeys } from './step.js';
-import { contextOf, isOnShard, reserveOrFail, typicalBytes, unreachableError } from './store.js';
+import { type Caller, toRead, toWrite } from '../../api/auth/access.ts';
+import type { ApiError, RequestContext } from '../../api/index.ts';
+import { READ_COPIES, type Reservation } from '../../api/limits/allowance.ts';
+import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../api/limits/cluster-limits.ts';
+import { keyword } from '../commands/arguments.ts';
+import { runInTurn } from '../commands/definition.ts';
+import { findCommand } from '../commands/table.ts';
+import { subjectOf } from '../keyspace/channels.ts';
+import { requirementsFor } from '../keyspace/grants.ts';
+import { KEY_BYTES, stepBytesMax } from '../keyspace/limits.ts';
+import { INTERRUPTED, type Snapshot } from '../keyspace/workspace.ts';
+import { type Bytes, errorReply, toBuffer } from '../protocol/reply.ts';
+import { Contention, type ContentionServices } from './contention.ts';
+import { DEADLINE_SLACK_MS, type JobQueue, MIN_ATTEMPT_MS, type Requester } from './jobs.ts';
+import { countReceivers, probesOf } from './receivers.ts';
+import type { CompletedRun, Run, ScriptRunner, Step, StoppedRun } from './step.ts';
+import { hasFailed, plainResult, runSteps, usesKeys } from './step.ts';
+import { contextOf, isOnShard, reserveOrFail, typicalBytes, unreachableError } from './store.ts';
 
 /**
  * How long a run may block the event loop before it is repeated in a thread. A step with many keys gets more time,

@@ -4,13 +4,13 @@
  * are then counted with a *probe*, a message that is not delivered, and the script runs again if there are any.
  */
 
-import type { Message, MessageBus } from '../../api/index.js';
-import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
-import { confine } from '../keyspace/channels.js';
-import { audienceOf, type Snapshot } from '../keyspace/workspace.js';
-import type { Bytes } from '../protocol/reply.js';
-import type { Requester } from './jobs.js';
-import type { CompletedRun } from './step.js';
+import type { Message, MessageBus } from '../../api/index.ts';
+import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.ts';
+import { confine } from '../keyspace/channels.ts';
+import { audienceOf, type Snapshot } from '../keyspace/workspace.ts';
+import type { Bytes } from '../protocol/reply.ts';
+import type { Requester } from './jobs.ts';
+import type { CompletedRun } from './step.ts';
 
 /**
  * Returns a probe for each channel on which a script has published. Returns null if `known` has the counts for all of

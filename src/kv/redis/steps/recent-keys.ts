@@ -1,5 +1,5 @@
 /** A bounded set of key names, which drops each name a fixed time after it was last added. */
-import type { Bytes } from '../protocol/reply.js';
+import type { Bytes } from '../protocol/reply.ts';
 
 const DEFAULT_KEEP_MS = 1_000;
 const MAX_KEYS = 4_096;

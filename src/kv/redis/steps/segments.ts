@@ -6,9 +6,9 @@
  * A short pipeline therefore runs as *segments*, one after another. A segment is a sequence of steps that needs no
  * two-phase commit, because it only reads or uses only one shard. See docs/design/redis.md.
  */
-import type { KvService } from '../../api/index.js';
-import { toBuffer } from '../protocol/reply.js';
-import { hasFailed, type Step } from './step.js';
+import type { KvService } from '../../api/index.ts';
+import { toBuffer } from '../protocol/reply.ts';
+import { hasFailed, type Step } from './step.ts';
 
 /** Each segment costs a round trip. Between distant nodes, more segments would be slower than a two-phase commit. */
 const MAX_SEGMENTS = 3;

@@ -1,7 +1,7 @@
 /** Finds the bytes that a write changes in a value, so that the others need not be sent and logged. */
-import type { SpliceCommand } from '../../api/data/keys.js';
-import type { Stored, Write } from '../keyspace/workspace.js';
-import { toBuffer } from '../protocol/reply.js';
+import type { SpliceCommand } from '../../api/data/keys.ts';
+import type { Stored, Write } from '../keyspace/workspace.ts';
+import { toBuffer } from '../protocol/reply.ts';
 
 /** A splice that keeps fewer bytes is hardly shorter than the put. */
 const MIN_KEPT_BYTES = 32;

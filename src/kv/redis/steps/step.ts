@@ -6,13 +6,13 @@
  * reported as *missing*; the caller then reads it and repeats the run. Keys are identified by their *name*, which is
  * the key with its database's prefix. Steps and runs are plain data, so that they can be passed to another thread.
  */
-import type { Access } from '../../api/auth/access.js';
-import type { Message } from '../../api/index.js';
-import { keyword } from '../commands/arguments.js';
-import { type Args, type Command, keysOf } from '../commands/definition.js';
-import { findCommand } from '../commands/table.js';
-import { requestBytesMax, tooManyKeyBytes } from '../keyspace/limits.js';
-import { nameOf, type Snapshot, Workspace, type Write } from '../keyspace/workspace.js';
+import type { Access } from '../../api/auth/access.ts';
+import type { Message } from '../../api/index.ts';
+import { keyword } from '../commands/arguments.ts';
+import { type Args, type Command, keysOf } from '../commands/definition.ts';
+import { findCommand } from '../commands/table.ts';
+import { requestBytesMax, tooManyKeyBytes } from '../keyspace/limits.ts';
+import { nameOf, type Snapshot, Workspace, type Write } from '../keyspace/workspace.ts';
 import {
   type Bytes,
   ELEMENT_BYTES,
@@ -21,7 +21,7 @@ import {
   type Reply,
   replyBytes,
   replyOf,
-} from '../protocol/reply.js';
+} from '../protocol/reply.ts';
 
 /** Once the work and the replies of a run exceed this, it starts no further step, which bounds its memory. */
 const RUN_COST_BYTES = 1_048_576;

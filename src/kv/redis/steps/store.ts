@@ -5,9 +5,9 @@
  */
 
 import { LRUCache } from 'lru-cache';
-import { ANY_REVISION } from '../../api/data/keys.js';
-import { collectionTypeOf } from '../../api/format/collection-codec.js';
-import { FINGERPRINT_BYTES } from '../../api/format/idempotency-codec.js';
+import { ANY_REVISION } from '../../api/data/keys.ts';
+import { collectionTypeOf } from '../../api/format/collection-codec.ts';
+import { FINGERPRINT_BYTES } from '../../api/format/idempotency-codec.ts';
 import type {
   ApiError,
   Compare,
@@ -20,7 +20,7 @@ import type {
   ReadKeysRequest,
   RequestContext,
   TxnOutcome,
-} from '../../api/index.js';
+} from '../../api/index.ts';
 import {
   OVERLOADS,
   type Reservation,
@@ -28,21 +28,21 @@ import {
   UNCOUNTED_BYTES,
   UNLIMITED,
   workOf,
-} from '../../api/limits/allowance.js';
+} from '../../api/limits/allowance.ts';
 import {
   MAX_NARROW_TXN_KEYS,
   MAX_TXN_KEYS,
   MAX_TXN_RESULT_BYTES,
   REQUEST_TIMEOUT_MS,
-} from '../../api/limits/cluster-limits.js';
-import { SPLICE_LEVEL } from '../../api/redis/redis-keys.js';
-import { type Failure, fail, ok, type Result } from '../../api/result.js';
-import { MIN_CACHED_BYTES } from '../keyspace/collection.js';
-import { KEY_BYTES, MAX_WRITTEN_NAME_BYTES, stepBytesMax } from '../keyspace/limits.js';
-import type { Snapshot, Stored, Write } from '../keyspace/workspace.js';
-import { type Bytes, toBuffer } from '../protocol/reply.js';
-import { spliceOf } from './splices.js';
-import type { Step } from './step.js';
+} from '../../api/limits/cluster-limits.ts';
+import { SPLICE_LEVEL } from '../../api/redis/redis-keys.ts';
+import { type Failure, fail, ok, type Result } from '../../api/result.ts';
+import { MIN_CACHED_BYTES } from '../keyspace/collection.ts';
+import { KEY_BYTES, MAX_WRITTEN_NAME_BYTES, stepBytesMax } from '../keyspace/limits.ts';
+import type { Snapshot, Stored, Write } from '../keyspace/workspace.ts';
+import { type Bytes, toBuffer } from '../protocol/reply.ts';
+import { spliceOf } from './splices.ts';
+import type { Step } from './step.ts';
 
 const UNCONDITIONAL: Condition = { kind: 'none' };
 /**

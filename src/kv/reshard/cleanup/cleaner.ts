@@ -2,22 +2,22 @@
  * Deletes the unowned rows of this node's replicas in the background, and then compacts their engines. Nothing here is
  * replicated. See docs/design/cleanup.md.
  */
-import { every, type GroupId, type Replica, type Timer } from '../../../raft/index.js';
+import { every, type GroupId, type Replica, type Timer } from '../../../raft/index.ts';
 import {
   NO_SLOTS,
   type PlanState,
   type SlotRanges,
   shardName,
   type UnownedRowHolders,
-} from '../../../shardctrl/index.js';
-import type { CleanupView } from '../../api/admin/plans.js';
-import type { Components } from '../../cluster/components.js';
-import type { ControllerClient } from '../../cluster/map/controller-client.js';
-import { kvMachineOf, readState, shardReplicas } from '../../cluster/replica/state-access.js';
-import { delay } from '../../cluster/rpc/waiting.js';
-import { reclaimPace } from '../../cluster/throttle/reclaim-pace.js';
-import type { KvStateMachine } from '../../storage/store/index.js';
-import { cleanupMethods } from './cleanup-methods.js';
+} from '../../../shardctrl/index.ts';
+import type { CleanupView } from '../../api/admin/plans.ts';
+import type { Components } from '../../cluster/components.ts';
+import type { ControllerClient } from '../../cluster/map/controller-client.ts';
+import { kvMachineOf, readState, shardReplicas } from '../../cluster/replica/state-access.ts';
+import { delay } from '../../cluster/rpc/waiting.ts';
+import { reclaimPace } from '../../cluster/throttle/reclaim-pace.ts';
+import type { KvStateMachine } from '../../storage/store/index.ts';
+import { cleanupMethods } from './cleanup-methods.ts';
 
 const TICK_MS = 500;
 const CONTROLLER_TIMEOUT_MS = 1_000;

@@ -1,12 +1,12 @@
 /** The RPCs by which nodes report on their unowned rows, and the queries built on them. */
 import * as z from 'zod';
-import type { GroupId } from '../../../raft/index.js';
-import { parseShardName, type SlotRanges, type UnownedRowHolders } from '../../../shardctrl/index.js';
-import { type CleanupView, replicaCleanup } from '../../api/admin/plans.js';
-import type { Components } from '../../cluster/components.js';
-import { slots } from '../../cluster/replica/shard-methods.js';
-import { gather } from '../../cluster/rpc/gather.js';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
+import type { GroupId } from '../../../raft/index.ts';
+import { parseShardName, type SlotRanges, type UnownedRowHolders } from '../../../shardctrl/index.ts';
+import { type CleanupView, replicaCleanup } from '../../api/admin/plans.ts';
+import type { Components } from '../../cluster/components.ts';
+import { slots } from '../../cluster/replica/shard-methods.ts';
+import { gather } from '../../cluster/rpc/gather.ts';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
 
 const TIMEOUT_MS = 1_000;
 

@@ -4,18 +4,18 @@
  */
 
 import * as z from 'zod';
-import { type Clock, type ReplicaHost, readBarrier } from '../../../raft/index.js';
+import { type Clock, type ReplicaHost, readBarrier } from '../../../raft/index.ts';
 import {
   type BalanceDriver,
   type BalanceStatus,
   CONTROLLER_GROUP,
   ShardUnavailable,
   SLOT_COUNT,
-} from '../../../shardctrl/index.js';
-import { defineLeaderMethod, type LeaderResponse } from '../../cluster/map/leader-call.js';
-import type { ShardClient } from '../../cluster/replica/shard-client.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
-import { Method } from '../../cluster/rpc/typed-rpc.js';
+} from '../../../shardctrl/index.ts';
+import { defineLeaderMethod, type LeaderResponse } from '../../cluster/map/leader-call.ts';
+import type { ShardClient } from '../../cluster/replica/shard-client.ts';
+import type { Rpc } from '../../cluster/rpc/rpc.ts';
+import { Method } from '../../cluster/rpc/typed-rpc.ts';
 
 const BARRIER_MS = 1_000;
 /** How long nodes have to report their load. */

@@ -6,8 +6,8 @@ import {
   isSustained,
   type Resource,
   shardName,
-} from '../../../shardctrl/index.js';
-import type { BalanceLine, BalanceState, BalanceView } from '../../api/index.js';
+} from '../../../shardctrl/index.ts';
+import type { BalanceLine, BalanceState, BalanceView } from '../../api/index.ts';
 
 /** Keeps two significant digits below 10 %: with many shards, 1.4 % and 1 % must not look equal. */
 const percent = (share: number): string =>

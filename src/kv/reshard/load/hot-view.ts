@@ -1,10 +1,10 @@
 /** Builds the API report of the most requested slots and keys, and of the keys that requests wait for. */
-import { type ShardMap, shardName, slotOfKey } from '../../../shardctrl/index.js';
-import type { HotView, SlotLoadView } from '../../api/index.js';
-import { encodedKey } from '../../api/text/key-json.js';
-import { roundedRate, roundedShare } from './balance-view.js';
-import { HALF_LIFE_S } from './load-meter.js';
-import type { ClusterLoad } from './load-service.js';
+import { type ShardMap, shardName, slotOfKey } from '../../../shardctrl/index.ts';
+import type { HotView, SlotLoadView } from '../../api/index.ts';
+import { encodedKey } from '../../api/text/key-json.ts';
+import { roundedRate, roundedShare } from './balance-view.ts';
+import { HALF_LIFE_S } from './load-meter.ts';
+import type { ClusterLoad } from './load-service.ts';
 
 /** Reports at most `limit` slots, and `limit` keys in each list. */
 export function hotReport(map: ShardMap, load: ClusterLoad, limit: number): HotView {

@@ -7,8 +7,8 @@
  * The tables are packed because validating up to 16,384 objects would block the event loop.
  */
 import * as z from 'zod';
-import { SLOT_COUNT, type SlotStats } from '../../../shardctrl/index.js';
-import type { SlotRate } from './load-rates.js';
+import { SLOT_COUNT, type SlotStats } from '../../../shardctrl/index.ts';
+import type { SlotRate } from './load-rates.ts';
 
 const RATE_BYTES = 10;
 const SIZE_BYTES = 10;

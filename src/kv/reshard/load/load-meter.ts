@@ -12,14 +12,14 @@
  * Counting a key requires copying it, so keys are sampled into a sketch (`space-saving.ts`).
  */
 
-import { type Clock, every, type Random, type Timer } from '../../../raft/index.js';
-import { LOAD_HALF_LIFE_MS, SLOT_COUNT } from '../../../shardctrl/index.js';
-import { isReserved } from '../../api/data/reserved-keys.js';
-import type { RequestCounter } from '../../cluster/executor/request-counter.js';
-import type { LockKey } from '../../storage/store/index.js';
-import { type HeavyKeys, type KeyMeasure, type KeyRate, LoadRates, type SlotCounts } from './load-rates.js';
-import { RecentLoad } from './recent-load.js';
-import { SpaceSaving } from './space-saving.js';
+import { type Clock, every, type Random, type Timer } from '../../../raft/index.ts';
+import { LOAD_HALF_LIFE_MS, SLOT_COUNT } from '../../../shardctrl/index.ts';
+import { isReserved } from '../../api/data/reserved-keys.ts';
+import type { RequestCounter } from '../../cluster/executor/request-counter.ts';
+import type { LockKey } from '../../storage/store/index.ts';
+import { type HeavyKeys, type KeyMeasure, type KeyRate, LoadRates, type SlotCounts } from './load-rates.ts';
+import { RecentLoad } from './recent-load.ts';
+import { SpaceSaving } from './space-saving.ts';
 
 export const HALF_LIFE_S = LOAD_HALF_LIFE_MS / 1_000;
 /** With 1 KiB keys each sketch takes about 300 KiB. */

@@ -1,5 +1,5 @@
 /** The request rates that a node measures, over whichever time. */
-import { SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
+import { SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.ts';
 
 /** Rates below about one request per 15 minutes are not reported. */
 const MIN_RATE = 0.001;

@@ -4,7 +4,7 @@
  */
 
 import type * as z from 'zod';
-import type { GroupId, NodeId, ReplicaHost } from '../../../raft/index.js';
+import type { GroupId, NodeId, ReplicaHost } from '../../../raft/index.ts';
 import {
   CONTROLLER_GROUP,
   isFormed,
@@ -12,11 +12,11 @@ import {
   type LoadPort,
   type ShardMap,
   SLOT_COUNT,
-} from '../../../shardctrl/index.js';
-import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import { gather } from '../../cluster/rpc/gather.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
+} from '../../../shardctrl/index.ts';
+import { kvMachineOf } from '../../cluster/replica/state-access.ts';
+import { gather } from '../../cluster/rpc/gather.ts';
+import type { Rpc } from '../../cluster/rpc/rpc.ts';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
 import {
   eachRate,
   eachSize,
@@ -25,8 +25,8 @@ import {
   type LoadResponse,
   loadRequestSchema,
   loadResponseSchema,
-} from './load-codec.js';
-import type { LoadMeter } from './load-meter.js';
+} from './load-codec.ts';
+import type { LoadMeter } from './load-meter.ts';
 
 const loadMethod = defineMethod(Method.Load, loadRequestSchema, loadResponseSchema);
 

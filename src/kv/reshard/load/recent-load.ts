@@ -2,11 +2,11 @@
  * Counts this node's key reads and writes of the last `RATE_WINDOW_S` seconds, for display. The balancer's decayed rates
  * take minutes to follow a change of load, and would contradict the throughput chart meanwhile.
  */
-import type { Clock } from '../../../raft/index.js';
-import { SLOT_COUNT } from '../../../shardctrl/index.js';
-import { RATE_WINDOW_S } from '../../api/limits/cluster-limits.js';
-import { type HeavyKeys, type KeyMeasure, LoadRates, type SlotCounts } from './load-rates.js';
-import { SpaceSaving } from './space-saving.js';
+import type { Clock } from '../../../raft/index.ts';
+import { SLOT_COUNT } from '../../../shardctrl/index.ts';
+import { RATE_WINDOW_S } from '../../api/limits/cluster-limits.ts';
+import { type HeavyKeys, type KeyMeasure, LoadRates, type SlotCounts } from './load-rates.ts';
+import { SpaceSaving } from './space-saving.ts';
 
 /** Per second. With 1 KiB keys the window's sketches take about 700 KiB for each measure. */
 const SKETCH_CAPACITY = 64;

@@ -1,8 +1,8 @@
 /** Feeds the records of a move from the source's state into a page stream: all of them, or those that changed. */
-import type { Work } from '../../../raft/index.js';
-import type { ScanProgress, SlotRanges, SlotResponse } from '../../../shardctrl/index.js';
-import type { Export, KvStateMachine } from '../../storage/store/index.js';
-import { type PageStream, workOf } from './page-stream.js';
+import type { Work } from '../../../raft/index.ts';
+import type { ScanProgress, SlotRanges, SlotResponse } from '../../../shardctrl/index.ts';
+import type { Export, KvStateMachine } from '../../storage/store/index.ts';
+import { type PageStream, workOf } from './page-stream.ts';
 
 /** Large, because only the last page shares its commit with the install. */
 const CUTOVER_PAGE: Work = { rows: 1_024, bytes: 512 * 1024 };

@@ -1,14 +1,14 @@
 /** The destination leader's side of a move: appends the source's pages, and the final install, to its log. */
 import { hash } from 'node:crypto';
-import type { SlotResponse } from '../../../shardctrl/index.js';
-import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.js';
-import type { LeaderResponse } from '../../cluster/map/leader-call.js';
-import type { shardMethods } from '../../cluster/replica/shard-methods.js';
-import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
-import type { Throttle } from '../../cluster/throttle/throttle.js';
-import { addsData, decodeCommand } from '../../storage/store/index.js';
-import type { LocalShards } from './local-shards.js';
-import { workOf } from './page-stream.js';
+import type { SlotResponse } from '../../../shardctrl/index.ts';
+import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.ts';
+import type { LeaderResponse } from '../../cluster/map/leader-call.ts';
+import type { shardMethods } from '../../cluster/replica/shard-methods.ts';
+import type { RequestOf } from '../../cluster/rpc/typed-rpc.ts';
+import type { Throttle } from '../../cluster/throttle/throttle.ts';
+import { addsData, decodeCommand } from '../../storage/store/index.ts';
+import type { LocalShards } from './local-shards.ts';
+import { workOf } from './page-stream.ts';
 
 interface DestinationOptions {
   readonly shards: LocalShards;

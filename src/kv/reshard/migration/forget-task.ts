@@ -1,6 +1,6 @@
 /** Proposes the deletion of the dirty keys and tombstones that finished moves leave, in small throttled commands. */
-import type { MaintenanceTask } from '../../cluster/tasks/shard-maintenance.js';
-import type { Throttle } from '../../cluster/throttle/throttle.js';
+import type { MaintenanceTask } from '../../cluster/tasks/shard-maintenance.ts';
+import type { Throttle } from '../../cluster/throttle/throttle.ts';
 
 /** Rows per command. Small, because client requests queue behind it. */
 const FORGET_ROWS = 256;

@@ -1,17 +1,17 @@
 /** Access to the shards that this node leads, shared by the source, destination and query handlers. */
-import { type Clock, type GroupId, type Replica, type ReplicaHost, readBarrier } from '../../../raft/index.js';
-import type { SlotCommand, SlotResponse } from '../../../shardctrl/index.js';
-import type { LeaderResponse } from '../../cluster/map/leader-call.js';
-import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import { propose } from '../../cluster/rpc/waiting.js';
-import type { ProposalClock } from '../../cluster/time/proposal-clock.js';
+import { type Clock, type GroupId, type Replica, type ReplicaHost, readBarrier } from '../../../raft/index.ts';
+import type { SlotCommand, SlotResponse } from '../../../shardctrl/index.ts';
+import type { LeaderResponse } from '../../cluster/map/leader-call.ts';
+import { kvMachineOf } from '../../cluster/replica/state-access.ts';
+import { propose } from '../../cluster/rpc/waiting.ts';
+import type { ProposalClock } from '../../cluster/time/proposal-clock.ts';
 import {
   encodeCommand,
   type KvResult,
   type KvStateMachine,
   SLOT_RESULTS,
   setTimestamp,
-} from '../../storage/store/index.js';
+} from '../../storage/store/index.ts';
 
 const READ_BARRIER_TIMEOUT_MS = 2_000;
 

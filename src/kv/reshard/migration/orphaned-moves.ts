@@ -5,7 +5,7 @@
  * The source leader can safely take the driver's next step itself: the destination's log decides the outcome, and every
  * command is fenced by move id and round. See docs/design/migration.md.
  */
-import type { Clock, GroupId } from '../../../raft/index.js';
+import type { Clock, GroupId } from '../../../raft/index.ts';
 import {
   type CutoverRequest,
   eachSlot,
@@ -14,15 +14,15 @@ import {
   type SlotResponse,
   SlotState,
   slotsOf,
-} from '../../../shardctrl/index.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { ShardClient } from '../../cluster/replica/shard-client.js';
-import type { CopyRequest } from '../../cluster/replica/shard-methods.js';
-import { delay } from '../../cluster/rpc/waiting.js';
-import type { MaintenanceTask } from '../../cluster/tasks/shard-maintenance.js';
-import { encodeCommand } from '../../storage/store/index.js';
-import type { LocalShards } from './local-shards.js';
-import type { OwnershipHints } from './ownership-hints.js';
+} from '../../../shardctrl/index.ts';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
+import type { ShardClient } from '../../cluster/replica/shard-client.ts';
+import type { CopyRequest } from '../../cluster/replica/shard-methods.ts';
+import { delay } from '../../cluster/rpc/waiting.ts';
+import type { MaintenanceTask } from '../../cluster/tasks/shard-maintenance.ts';
+import { encodeCommand } from '../../storage/store/index.ts';
+import type { LocalShards } from './local-shards.ts';
+import type { OwnershipHints } from './ownership-hints.ts';
 
 /** How long the driver gets to follow up on a cutover. Also the polling interval of recovery. */
 const RECOVERY_INTERVAL_MS = 2_000;

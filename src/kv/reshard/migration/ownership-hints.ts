@@ -3,9 +3,9 @@
  * publishes the next map. Delivery is best effort.
  */
 
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import { type OwnershipHint, shardMethods } from '../../cluster/replica/shard-methods.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
+import { type OwnershipHint, shardMethods } from '../../cluster/replica/shard-methods.ts';
+import type { Rpc } from '../../cluster/rpc/rpc.ts';
 
 const TIMEOUT_MS = 1_000;
 

@@ -2,10 +2,10 @@
  * Sends the pages of one copy to the destination's leader, with retries and throttling. Rejects with `ShardUnavailable`
  * when the deadline passes or the source replica loses leadership.
  */
-import type { Clock, GroupId, Replica, ThrottledJob, Work } from '../../../raft/index.js';
-import { ShardUnavailable, type SlotResponse } from '../../../shardctrl/index.js';
-import type { ShardClient } from '../../cluster/replica/shard-client.js';
-import { withTimeout } from '../../cluster/rpc/waiting.js';
+import type { Clock, GroupId, Replica, ThrottledJob, Work } from '../../../raft/index.ts';
+import { ShardUnavailable, type SlotResponse } from '../../../shardctrl/index.ts';
+import type { ShardClient } from '../../cluster/replica/shard-client.ts';
+import { withTimeout } from '../../cluster/rpc/waiting.ts';
 
 const LEADERSHIP_POLL_MS = 500;
 

@@ -2,10 +2,10 @@
  * Encodes the pages of one copy and keeps several of them in flight. They may be repeated or applied in any order: the
  * destination keeps the higher revision of each record, and tombstones for deletions.
  */
-import type { Clock, Work } from '../../../raft/index.js';
-import type { MoveId, SlotRanges, SlotResponse } from '../../../shardctrl/index.js';
-import type { PageRecord } from '../../api/format/page-codec.js';
-import { encodeCommand } from '../../storage/store/index.js';
+import type { Clock, Work } from '../../../raft/index.ts';
+import type { MoveId, SlotRanges, SlotResponse } from '../../../shardctrl/index.ts';
+import type { PageRecord } from '../../api/format/page-codec.ts';
+import { encodeCommand } from '../../storage/store/index.ts';
 
 /** The limit on unconfirmed pages. A replica may apply all of them at once, which takes about 10 ms. */
 const WINDOW: Work = { rows: 1_024, bytes: 1024 * 1024 };

@@ -1,7 +1,7 @@
 /** Implements the controller's `ShardPort` with RPCs to shard leaders and, for disk operations, to each member. */
 
 import * as z from 'zod';
-import type { GroupId, Index } from '../../../raft/index.js';
+import type { GroupId, Index } from '../../../raft/index.ts';
 import {
   type CopyRequest,
   type CopyResponse,
@@ -19,15 +19,15 @@ import {
   type SlotResponse,
   type SlotStats,
   type UnownedRowHolders,
-} from '../../../shardctrl/index.js';
-import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.js';
-import type { Components } from '../../cluster/components.js';
-import { membersMethods } from '../../cluster/membership/members-methods.js';
-import { shardMethods } from '../../cluster/replica/shard-methods.js';
-import { gather } from '../../cluster/rpc/gather.js';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import { expediteCleanup } from '../cleanup/cleanup-methods.js';
-import { SplitMembers } from './split-members.js';
+} from '../../../shardctrl/index.ts';
+import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.ts';
+import type { Components } from '../../cluster/components.ts';
+import { membersMethods } from '../../cluster/membership/members-methods.ts';
+import { shardMethods } from '../../cluster/replica/shard-methods.ts';
+import { gather } from '../../cluster/rpc/gather.ts';
+import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
+import { expediteCleanup } from '../cleanup/cleanup-methods.ts';
+import { SplitMembers } from './split-members.ts';
 
 const ATTEMPT_MS = 1_000;
 /** A checkpoint that no verification waits for is a no-op entry. */

@@ -1,12 +1,12 @@
 /** Serves the shard requests that change no keys or slots: statistics, readiness and checkpoints. */
-import type { GroupId } from '../../../raft/index.js';
-import type { LeaderResponse } from '../../cluster/map/leader-call.js';
-import { shardMethods } from '../../cluster/replica/shard-methods.js';
-import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
-import { propose } from '../../cluster/rpc/waiting.js';
-import { encodeCommand, type KvStateMachine } from '../../storage/store/index.js';
-import type { LocalShards } from './local-shards.js';
+import type { GroupId } from '../../../raft/index.ts';
+import type { LeaderResponse } from '../../cluster/map/leader-call.ts';
+import { shardMethods } from '../../cluster/replica/shard-methods.ts';
+import { kvMachineOf } from '../../cluster/replica/state-access.ts';
+import type { Rpc } from '../../cluster/rpc/rpc.ts';
+import { propose } from '../../cluster/rpc/waiting.ts';
+import { encodeCommand, type KvStateMachine } from '../../storage/store/index.ts';
+import type { LocalShards } from './local-shards.ts';
 
 export function serveShardQueries(rpc: Rpc, shards: LocalShards): void {
   rpc.serve(shardMethods.stats, ({ shard, slots }) => read(shards, shard, (machine) => machine.slotStats(slots)));

@@ -2,8 +2,8 @@
  * Caches the latest operation of each shard, in flight or completed, so that a retried request with the same key gets
  * the same result. Failures and "not the leader" responses are not cached.
  */
-import type { GroupId } from '../../../raft/index.js';
-import type { LeaderResponse } from '../../cluster/map/leader-call.js';
+import type { GroupId } from '../../../raft/index.ts';
+import type { LeaderResponse } from '../../cluster/map/leader-call.ts';
 
 export class SingleFlight<T> {
   readonly #last = new Map<GroupId, { readonly key: string; readonly result: Promise<LeaderResponse<T>> }>();

@@ -3,7 +3,7 @@
  * See docs/design/migration.md.
  */
 
-import type { Work } from '../../../raft/index.js';
+import type { Work } from '../../../raft/index.ts';
 import {
   type CopyResponse,
   type CutoverRequest,
@@ -11,20 +11,20 @@ import {
   ShardUnavailable,
   type SlotResponse,
   SlotState,
-} from '../../../shardctrl/index.js';
-import type { Components } from '../../cluster/components.js';
-import type { LeaderResponse } from '../../cluster/map/leader-call.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { CopyRequest } from '../../cluster/replica/shard-methods.js';
-import { readState } from '../../cluster/replica/state-access.js';
-import { encodeCommand } from '../../storage/store/index.js';
-import { type Copied, type CopyJob, copyAndInstall, copyChanges, copyRecords } from './copy-slots.js';
-import type { LocalShards } from './local-shards.js';
-import type { OrphanedMoves } from './orphaned-moves.js';
-import type { OwnershipHints } from './ownership-hints.js';
-import { PageSender } from './page-sender.js';
-import { PageStream } from './page-stream.js';
-import { SingleFlight } from './single-flight.js';
+} from '../../../shardctrl/index.ts';
+import type { Components } from '../../cluster/components.ts';
+import type { LeaderResponse } from '../../cluster/map/leader-call.ts';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
+import type { CopyRequest } from '../../cluster/replica/shard-methods.ts';
+import { readState } from '../../cluster/replica/state-access.ts';
+import { encodeCommand } from '../../storage/store/index.ts';
+import { type Copied, type CopyJob, copyAndInstall, copyChanges, copyRecords } from './copy-slots.ts';
+import type { LocalShards } from './local-shards.ts';
+import type { OrphanedMoves } from './orphaned-moves.ts';
+import type { OwnershipHints } from './ownership-hints.ts';
+import { PageSender } from './page-sender.ts';
+import { PageStream } from './page-stream.ts';
+import { SingleFlight } from './single-flight.ts';
 
 /** Upper bound on the duration of a healthy commit. */
 const MAX_COMMIT_MS = 500;

@@ -2,12 +2,12 @@
  * The steps that the controller's driver requests from each member of a split. They spare members a snapshot, and tell
  * the driver early that an attempt has failed. Safety does not depend on them.
  */
-import { type Replica, readBarrier } from '../../../raft/index.js';
-import type { ShardPort } from '../../../shardctrl/index.js';
-import type { Components } from '../../cluster/components.js';
-import { shardMethods } from '../../cluster/replica/shard-methods.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
+import { type Replica, readBarrier } from '../../../raft/index.ts';
+import type { ShardPort } from '../../../shardctrl/index.ts';
+import type { Components } from '../../cluster/components.ts';
+import { shardMethods } from '../../cluster/replica/shard-methods.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import type { RequestOf } from '../../cluster/rpc/typed-rpc.ts';
 
 const STEP_MS = 3_000;
 const POLL_MS = 10;

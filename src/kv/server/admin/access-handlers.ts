@@ -1,16 +1,16 @@
 /** Handles the routes for roles and tokens. They also work on an open node, so that tokens can be issued in advance. */
-import { type ControllerCommand, type ControllerResult, isExpiredToken, tokenId } from '../../../shardctrl/index.js';
-import { ANONYMOUS, type Principal } from '../../api/auth/access.js';
-import { formatToken, TOKEN_BYTES } from '../../api/auth/token.js';
-import { expiryText, tokenView } from '../../api/auth/token-view.js';
-import type { AccessSnapshot, accessRoutes, Handlers, IdentityView, RoleView } from '../../api/index.js';
-import { type Failure, fail, ok, type Result } from '../../api/result.js';
-import { parseDuration } from '../../api/text/duration.js';
-import { announceChange, readAccess } from '../../auth/access-sync.js';
-import { hashToken } from '../../auth/authenticator.js';
-import { BUILT_IN_ROLES } from '../../auth/principal.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { type AdminContext, controllerTimeout, propose, rejectedCommand } from './admin-context.js';
+import { type ControllerCommand, type ControllerResult, isExpiredToken, tokenId } from '../../../shardctrl/index.ts';
+import { ANONYMOUS, type Principal } from '../../api/auth/access.ts';
+import { formatToken, TOKEN_BYTES } from '../../api/auth/token.ts';
+import { expiryText, tokenView } from '../../api/auth/token-view.ts';
+import type { AccessSnapshot, accessRoutes, Handlers, IdentityView, RoleView } from '../../api/index.ts';
+import { type Failure, fail, ok, type Result } from '../../api/result.ts';
+import { parseDuration } from '../../api/text/duration.ts';
+import { announceChange, readAccess } from '../../auth/access-sync.ts';
+import { hashToken } from '../../auth/authenticator.ts';
+import { BUILT_IN_ROLES } from '../../auth/principal.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { type AdminContext, controllerTimeout, propose, rejectedCommand } from './admin-context.ts';
 
 const noRole = (name: string): Failure => fail('not_found', `there is no role ${name}`);
 /** Does not repeat the id, in case it is a secret. */

@@ -1,6 +1,6 @@
 /** The parts of a node that admin handlers use, and helpers that several handlers share. */
 
-import type { NodeId } from '../../../raft/index.js';
+import type { NodeId } from '../../../raft/index.ts';
 import {
   type AutomationStatus,
   type ControllerCommand,
@@ -9,30 +9,30 @@ import {
   requiredLevel,
   type ShardPort,
   shardName,
-} from '../../../shardctrl/index.js';
-import type { AdminService, KvService } from '../../api/index.js';
-import { type Failure, fail, layoutChanged, ok, type Result, upgradeRequired } from '../../api/result.js';
-import type { Authenticator } from '../../auth/authenticator.js';
-import type { OpenAccess } from '../../auth/open-access.js';
-import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.js';
-import type { NodeComponents } from '../../cluster/components.js';
-import type { ControllerOutcome } from '../../cluster/map/controller-client.js';
-import type { MapResponse } from '../../cluster/map/controller-methods.js';
-import type { StopGuard } from '../../cluster/membership/stop-guard.js';
-import type { CommonSettings } from '../../cluster/peers/common-settings.js';
-import type { JoinRegistrar } from '../../cluster/peers/join-registrar.js';
-import type { LossReports } from '../../cluster/peers/loss-reports.js';
-import type { OutdatedPeers } from '../../cluster/peers/outdated-peers.js';
-import type { Readmission } from '../../cluster/peers/readmission.js';
-import type { RemovedIds } from '../../cluster/peers/removed-ids.js';
-import type { ServiceState } from '../../cluster/peers/service-state.js';
-import type { CutCoordinator } from '../../maintenance/backup/cut-coordinator.js';
-import type { DiskUse } from '../../maintenance/compaction/disk-use.js';
-import type { VerifyService } from '../../maintenance/verify/verify-service.js';
-import type { BalanceService } from '../../reshard/load/balance-service.js';
-import type { LoadMeter } from '../../reshard/load/load-meter.js';
-import type { LoadService } from '../../reshard/load/load-service.js';
-import type { Monitor } from '../../telemetry/monitor/monitor.js';
+} from '../../../shardctrl/index.ts';
+import type { AdminService, KvService } from '../../api/index.ts';
+import { type Failure, fail, layoutChanged, ok, type Result, upgradeRequired } from '../../api/result.ts';
+import type { Authenticator } from '../../auth/authenticator.ts';
+import type { OpenAccess } from '../../auth/open-access.ts';
+import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.ts';
+import type { NodeComponents } from '../../cluster/components.ts';
+import type { ControllerOutcome } from '../../cluster/map/controller-client.ts';
+import type { MapResponse } from '../../cluster/map/controller-methods.ts';
+import type { StopGuard } from '../../cluster/membership/stop-guard.ts';
+import type { CommonSettings } from '../../cluster/peers/common-settings.ts';
+import type { JoinRegistrar } from '../../cluster/peers/join-registrar.ts';
+import type { LossReports } from '../../cluster/peers/loss-reports.ts';
+import type { OutdatedPeers } from '../../cluster/peers/outdated-peers.ts';
+import type { Readmission } from '../../cluster/peers/readmission.ts';
+import type { RemovedIds } from '../../cluster/peers/removed-ids.ts';
+import type { ServiceState } from '../../cluster/peers/service-state.ts';
+import type { CutCoordinator } from '../../maintenance/backup/cut-coordinator.ts';
+import type { DiskUse } from '../../maintenance/compaction/disk-use.ts';
+import type { VerifyService } from '../../maintenance/verify/verify-service.ts';
+import type { BalanceService } from '../../reshard/load/balance-service.ts';
+import type { LoadMeter } from '../../reshard/load/load-meter.ts';
+import type { LoadService } from '../../reshard/load/load-service.ts';
+import type { Monitor } from '../../telemetry/monitor/monitor.ts';
 
 export interface AdminContext extends NodeComponents {
   readonly secretBytes: (length: number) => Buffer;

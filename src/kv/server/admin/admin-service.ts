@@ -1,24 +1,24 @@
 /** Assembles a node's admin API from the handlers of each area. A route without a handler does not compile. */
 
-import type { AdminService } from '../../api/index.js';
-import { ok } from '../../api/result.js';
-import { accessHandlers } from './access-handlers.js';
-import type { AdminContext } from './admin-context.js';
-import { backupHandlers } from './backup-handlers.js';
-import { compactionHandlers } from './compaction-handlers.js';
-import { leaseHandlers } from './lease-handlers.js';
-import { gateByLevel } from './level-gate.js';
-import { memberHandlers } from './members/member-handlers.js';
-import { withMiddleware } from './middleware.js';
-import { limitMonitoring } from './monitor-limit.js';
-import { guardOpenNode } from './open-node.js';
-import { balanceHandlers } from './plans/balance-handlers.js';
-import { planHandlers } from './plans/plan-handlers.js';
-import { restoreHandlers } from './restore-handlers.js';
-import { settingsHandlers } from './settings-handlers.js';
-import { clusterHandlers } from './status/cluster-handlers.js';
-import { readiness } from './status/readiness.js';
-import { upgradeHandlers } from './upgrade-handlers.js';
+import type { AdminService } from '../../api/index.ts';
+import { ok } from '../../api/result.ts';
+import { accessHandlers } from './access-handlers.ts';
+import type { AdminContext } from './admin-context.ts';
+import { backupHandlers } from './backup-handlers.ts';
+import { compactionHandlers } from './compaction-handlers.ts';
+import { leaseHandlers } from './lease-handlers.ts';
+import { gateByLevel } from './level-gate.ts';
+import { memberHandlers } from './members/member-handlers.ts';
+import { withMiddleware } from './middleware.ts';
+import { limitMonitoring } from './monitor-limit.ts';
+import { guardOpenNode } from './open-node.ts';
+import { balanceHandlers } from './plans/balance-handlers.ts';
+import { planHandlers } from './plans/plan-handlers.ts';
+import { restoreHandlers } from './restore-handlers.ts';
+import { settingsHandlers } from './settings-handlers.ts';
+import { clusterHandlers } from './status/cluster-handlers.ts';
+import { readiness } from './status/readiness.ts';
+import { upgradeHandlers } from './upgrade-handlers.ts';
 
 export function createAdminService(context: AdminContext): AdminService {
   const { monitor, verifier } = context;

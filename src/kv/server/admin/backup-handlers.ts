@@ -1,13 +1,13 @@
 /** Handles the routes that take a backup. */
-import { DecodeError } from '../../../raft/byte-reader.js';
-import { type ControllerCommand, isRestoring, parseShardName } from '../../../shardctrl/index.js';
-import { LOOKUP_KEYS } from '../../api/admin/backup.js';
-import { splitRecords } from '../../api/format/backup-page.js';
-import { checkKeyLength } from '../../api/format/page-codec.js';
-import type { backupRoutes, Handlers } from '../../api/index.js';
-import { type Failure, fail, ok } from '../../api/result.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { type AdminContext, noMap, propose } from './admin-context.js';
+import { DecodeError } from '../../../raft/byte-reader.ts';
+import { type ControllerCommand, isRestoring, parseShardName } from '../../../shardctrl/index.ts';
+import { LOOKUP_KEYS } from '../../api/admin/backup.ts';
+import { splitRecords } from '../../api/format/backup-page.ts';
+import { checkKeyLength } from '../../api/format/page-codec.ts';
+import type { backupRoutes, Handlers } from '../../api/index.ts';
+import { type Failure, fail, ok } from '../../api/result.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { type AdminContext, noMap, propose } from './admin-context.ts';
 
 export function backupHandlers(context: AdminContext): Handlers<typeof backupRoutes> {
   const { maps, backups } = context;

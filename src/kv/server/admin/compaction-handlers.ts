@@ -1,12 +1,12 @@
 /** Handlers that start and cancel compactions on the nodes and collect their progress. */
-import type { GroupId, NodeId } from '../../../raft/index.js';
-import { shardName } from '../../../shardctrl/index.js';
-import type { CompactionView, compactionRoutes } from '../../api/admin/compaction.js';
-import type { Handlers } from '../../api/admin/route.js';
-import { fail, ok, type Result } from '../../api/result.js';
-import { gather } from '../../cluster/rpc/gather.js';
-import { compactionMethod } from '../../maintenance/compaction/compactor.js';
-import { type AdminContext, noMap } from './admin-context.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
+import { shardName } from '../../../shardctrl/index.ts';
+import type { CompactionView, compactionRoutes } from '../../api/admin/compaction.ts';
+import type { Handlers } from '../../api/admin/route.ts';
+import { fail, ok, type Result } from '../../api/result.ts';
+import { gather } from '../../cluster/rpc/gather.ts';
+import { compactionMethod } from '../../maintenance/compaction/compactor.ts';
+import { type AdminContext, noMap } from './admin-context.ts';
 
 export function compactionHandlers(context: AdminContext): Handlers<typeof compactionRoutes> {
   const { maps, rpc } = context;

@@ -1,15 +1,15 @@
 /** Lists and ends the leases of all tokens. The records of leases are adjacent keys, in the order of their ids. */
-import type { leaseAdminRoutes } from '../../api/admin/leases.js';
-import { LIST_KEYS, prefixSuccessor } from '../../api/data/key-range.js';
-import { LEASE_ID_DIGITS, leaseIdOf, leaseTtlMs } from '../../api/data/leases.js';
-import { subjectOf } from '../../api/data/reserved-keys.js';
-import { leaseKey } from '../../api/format/lease-codec.js';
-import type { Handlers, ListOutcome } from '../../api/index.js';
-import { fail, ok } from '../../api/result.js';
-import { formatDuration } from '../../api/text/duration.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { background } from '../../data/lease/store-calls.js';
-import type { AdminContext } from './admin-context.js';
+import type { leaseAdminRoutes } from '../../api/admin/leases.ts';
+import { LIST_KEYS, prefixSuccessor } from '../../api/data/key-range.ts';
+import { LEASE_ID_DIGITS, leaseIdOf, leaseTtlMs } from '../../api/data/leases.ts';
+import { subjectOf } from '../../api/data/reserved-keys.ts';
+import { leaseKey } from '../../api/format/lease-codec.ts';
+import type { Handlers, ListOutcome } from '../../api/index.ts';
+import { fail, ok } from '../../api/result.ts';
+import { formatDuration } from '../../api/text/duration.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { background } from '../../data/lease/store-calls.ts';
+import type { AdminContext } from './admin-context.ts';
 
 const PAGE = { ...LIST_KEYS, limit: 1_000 };
 

@@ -1,7 +1,7 @@
 /** Rejects some admin requests while the cluster is below the lowest feature level at which this build serves clients. */
-import type { AdminRouteName } from '../../api/index.js';
-import type { AdminContext } from './admin-context.js';
-import type { AdminMiddleware } from './middleware.js';
+import type { AdminRouteName } from '../../api/index.ts';
+import type { AdminContext } from './admin-context.ts';
+import type { AdminMiddleware } from './middleware.ts';
 
 /**
  * These routes copy keys, depend on features of that level, or start a plan, which would delay the finalization. All

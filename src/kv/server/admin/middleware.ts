@@ -1,8 +1,8 @@
 /** Wraps every admin handler in a middleware, for checks that apply to all routes. */
 
-import { ADMIN_ROUTE_NAMES } from '../../api/admin/routes.js';
-import type { Principal } from '../../api/auth/access.js';
-import type { AdminRouteName, AdminRoutes, AdminService, InputOf, Result, Writer } from '../../api/index.js';
+import { ADMIN_ROUTE_NAMES } from '../../api/admin/routes.ts';
+import type { Principal } from '../../api/auth/access.ts';
+import type { AdminRouteName, AdminRoutes, AdminService, InputOf, Result, Writer } from '../../api/index.ts';
 
 /** A call of any route. Comparing `name` narrows `input`; `ADMIN_ROUTES[name]` is the route's declaration. */
 type AdminCall = {

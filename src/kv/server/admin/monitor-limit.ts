@@ -2,12 +2,12 @@
  * Limits how many requests of one token run at once on each `monitor` route. Most of them query the controller or every
  * node, so a token that may only observe the cluster could otherwise occupy it. Further requests wait for their turn.
  */
-import type { Clock } from '../../../raft/index.js';
-import { ADMIN_ROUTES } from '../../api/admin/routes.js';
-import { fail } from '../../api/result.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { Semaphore } from '../../cluster/rpc/semaphore.js';
-import type { AdminMiddleware } from './middleware.js';
+import type { Clock } from '../../../raft/index.ts';
+import { ADMIN_ROUTES } from '../../api/admin/routes.ts';
+import { fail } from '../../api/result.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { Semaphore } from '../../cluster/rpc/semaphore.ts';
+import type { AdminMiddleware } from './middleware.ts';
 
 const MAX_RUNNING = 8;
 

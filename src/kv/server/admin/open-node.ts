@@ -2,11 +2,11 @@
  * Keeps a starting node without `auth` from running admin requests in a cluster that requires tokens. The node finds
  * that out from its first heartbeat, but a request that it accepted earlier would still be waiting for the controller.
  */
-import { ADMIN_ROUTES } from '../../api/admin/routes.js';
-import { fail } from '../../api/result.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { type AdminContext, noMap } from './admin-context.js';
-import type { AdminMiddleware } from './middleware.js';
+import { ADMIN_ROUTES } from '../../api/admin/routes.ts';
+import { fail } from '../../api/result.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { type AdminContext, noMap } from './admin-context.ts';
+import type { AdminMiddleware } from './middleware.ts';
 
 const POLL_MS = 20;
 

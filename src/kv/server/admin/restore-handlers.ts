@@ -6,12 +6,12 @@ import {
   type Restore,
   type ShardMap,
   ShardUnavailable,
-} from '../../../shardctrl/index.js';
-import type { Handlers, InputOf, RestoreView, restoreRoutes } from '../../api/index.js';
-import { fail, ok, type Result } from '../../api/result.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { loadPage } from '../../maintenance/restore/load-page.js';
-import { type AdminContext, latestMap, noMap, propose } from './admin-context.js';
+} from '../../../shardctrl/index.ts';
+import type { Handlers, InputOf, RestoreView, restoreRoutes } from '../../api/index.ts';
+import { fail, ok, type Result } from '../../api/result.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { loadPage } from '../../maintenance/restore/load-page.ts';
+import { type AdminContext, latestMap, noMap, propose } from './admin-context.ts';
 
 type Outcome = Promise<Result<RestoreView>>;
 

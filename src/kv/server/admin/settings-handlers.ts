@@ -7,14 +7,14 @@ import {
   SETTINGS_DEFAULT,
   type ShardMap,
   verifyIntervalMs,
-} from '../../../shardctrl/index.js';
-import { type SettingsSnapshot, settingValues } from '../../api/admin/settings.js';
-import type { Handlers, SettingsView, settingsRoutes } from '../../api/index.js';
-import { ok } from '../../api/result.js';
-import { formatDuration, formatInterval, parseDuration } from '../../api/text/duration.js';
-import { announceChange } from '../../auth/access-sync.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { type AdminContext, controllerTimeout, propose } from './admin-context.js';
+} from '../../../shardctrl/index.ts';
+import { type SettingsSnapshot, settingValues } from '../../api/admin/settings.ts';
+import type { Handlers, SettingsView, settingsRoutes } from '../../api/index.ts';
+import { ok } from '../../api/result.ts';
+import { formatDuration, formatInterval, parseDuration } from '../../api/text/duration.ts';
+import { announceChange } from '../../auth/access-sync.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { type AdminContext, controllerTimeout, propose } from './admin-context.ts';
 
 export function settingsHandlers(context: AdminContext): Handlers<typeof settingsRoutes> {
   return {

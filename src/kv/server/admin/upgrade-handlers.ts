@@ -1,14 +1,14 @@
 /** Handles the routes that show and finalize a rolling upgrade. See docs/design/upgrades.md. */
-import type { NodeId } from '../../../raft/index.js';
-import { isFinished, targetLevel } from '../../../shardctrl/index.js';
-import type { Handlers, UpgradeView, upgradeRoutes } from '../../api/index.js';
-import { fail, ok, type Result } from '../../api/result.js';
-import { raiseMinLevelMethod } from '../../cluster/map/node-levels.js';
-import { Deadline } from '../../cluster/rpc/deadline.js';
-import { gather } from '../../cluster/rpc/gather.js';
-import { delay } from '../../cluster/rpc/waiting.js';
-import { type AdminContext, controllerTimeout, noMap, propose } from './admin-context.js';
-import { upgradeView } from './status/upgrade-view.js';
+import type { NodeId } from '../../../raft/index.ts';
+import { isFinished, targetLevel } from '../../../shardctrl/index.ts';
+import type { Handlers, UpgradeView, upgradeRoutes } from '../../api/index.ts';
+import { fail, ok, type Result } from '../../api/result.ts';
+import { raiseMinLevelMethod } from '../../cluster/map/node-levels.ts';
+import { Deadline } from '../../cluster/rpc/deadline.ts';
+import { gather } from '../../cluster/rpc/gather.ts';
+import { delay } from '../../cluster/rpc/waiting.ts';
+import { type AdminContext, controllerTimeout, noMap, propose } from './admin-context.ts';
+import { upgradeView } from './status/upgrade-view.ts';
 
 const POLL_MS = 50;
 /** Reserved for sending the response. */

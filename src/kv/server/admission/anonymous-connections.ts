@@ -4,8 +4,8 @@
  */
 
 import type { Socket } from 'node:net';
-import { tcpSocketOf } from '../../../node-internals.js';
-import { MAX_JSON_BODY_BYTES } from '../../api/limits/cluster-limits.js';
+import { tcpSocketOf } from '../../../node-internals.ts';
+import { MAX_JSON_BODY_BYTES } from '../../api/limits/cluster-limits.ts';
 
 export const ANONYMOUS_LIMITS = {
   /** The oldest is closed for a new one. Rejecting the newest would let silent connections lock out real clients. */

@@ -6,10 +6,10 @@
  * only a part of what remains free. One client gets at most 3/4 of the pool, and one category 1/2. So there is always
  * room for the next client, and requests that wait for an unavailable shard leave room for the other shards.
  */
-import type { ApiError } from '../../api/index.js';
-import { OVERLOADS, type Reservation, type Size, UNCOUNTED_BYTES } from '../../api/limits/allowance.js';
-import { LastingOverload } from './lasting-overload.js';
-import type { ClientTurnBudget } from './turn-scheduler.js';
+import type { ApiError } from '../../api/index.ts';
+import { OVERLOADS, type Reservation, type Size, UNCOUNTED_BYTES } from '../../api/limits/allowance.ts';
+import { LastingOverload } from './lasting-overload.ts';
+import type { ClientTurnBudget } from './turn-scheduler.ts';
 
 /** A transfer is stalled if it makes no progress for this long. It is ended only if its client needs the memory. */
 export const STALLED_MS = 5_000;

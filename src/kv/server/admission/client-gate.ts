@@ -1,13 +1,13 @@
 /** The limits that all of a node's client listeners share: memory, time and connections. See docs/design/overload.md. */
 import type { Server, Socket } from 'node:net';
 import { Server as TlsServer } from 'node:tls';
-import type { ApiError } from '../../api/index.js';
-import { AnonymousConnections } from './anonymous-connections.js';
-import { type Client, Clients } from './clients.js';
-import { ConnectionDrain } from './connection-drain.js';
-import { ConnectionLimit, type ConnectionProtocol, type RequestKind } from './connection-limit.js';
-import { PauseGuard } from './pause-guard.js';
-import { controlHandshakes } from './tls-handshakes.js';
+import type { ApiError } from '../../api/index.ts';
+import { AnonymousConnections } from './anonymous-connections.ts';
+import { type Client, Clients } from './clients.ts';
+import { ConnectionDrain } from './connection-drain.ts';
+import { ConnectionLimit, type ConnectionProtocol, type RequestKind } from './connection-limit.ts';
+import { PauseGuard } from './pause-guard.ts';
+import { controlHandshakes } from './tls-handshakes.ts';
 
 /** Charged for a TLS handshake, whose time is spent in native code. */
 const HANDSHAKE_MS = 0.7;

@@ -1,8 +1,8 @@
 /** Keeps each client's share of a node's memory and time, and enforces the limits of its roles. */
-import { ANONYMOUS, type Limits, type Principal } from '../../api/auth/access.js';
-import { type Allowance, OVERLOADS, type Reservation } from '../../api/limits/allowance.js';
-import { BytePool, Claim, Share } from './byte-pool.js';
-import { ClientTurnBudget, TurnScheduler } from './turn-scheduler.js';
+import { ANONYMOUS, type Limits, type Principal } from '../../api/auth/access.ts';
+import { type Allowance, OVERLOADS, type Reservation } from '../../api/limits/allowance.ts';
+import { BytePool, Claim, Share } from './byte-pool.ts';
+import { ClientTurnBudget, TurnScheduler } from './turn-scheduler.ts';
 
 const MIB = 1_048_576;
 const NO_LIMITS: Limits = {};

@@ -3,7 +3,7 @@
  * connections go, so the clients on open ones would otherwise stay. See docs/design/node.md, "Leaving service".
  */
 import type { EventEmitter } from 'node:events';
-import type { OutOfService } from '../../api/admin/cluster.js';
+import type { OutOfService } from '../../api/admin/cluster.ts';
 
 /** A load balancer checks a node's health at least this often. */
 const MAX_CHECK_INTERVAL_MS = 60_000;

@@ -7,8 +7,8 @@
  */
 
 import type { Socket } from 'node:net';
-import { tcpSocketOf } from '../../../node-internals.js';
-import { FairSet } from '../../api/limits/fair-set.js';
+import { tcpSocketOf } from '../../../node-internals.ts';
+import { FairSet } from '../../api/limits/fair-set.ts';
 
 const ADMITTED_SHARE = 7 / 8;
 /**

@@ -1,7 +1,7 @@
 /** Schedules a server's TLS handshakes. A client without TLS gets an error; Node.js would only disconnect it. */
 import type { Socket } from 'node:net';
 import type { Server } from 'node:tls';
-import { isConnected, takeHandshakes } from '../../../node-internals.js';
+import { isConnected, takeHandshakes } from '../../../node-internals.ts';
 
 /** PEM text. */
 export interface ApiCertificate {
@@ -28,7 +28,7 @@ export function controlHandshakes(
     socket.on('error', () => socket.destroy());
     let hello: Buffer = Buffer.alloc(0);
     // Waiting for the whole first record also keeps a silent connection from costing the memory of a TLS session.
-    socket.on('data', function collect(chunk) {
+    socket.on('data', function collect(chunk: Buffer) {
       hello = hello.length === 0 ? chunk : Buffer.concat([hello, chunk]);
       const isTls = hello[0] === HANDSHAKE_RECORD;
       if (isTls && (hello.length < RECORD_HEADER_BYTES || hello.length < recordBytes(hello))) return;

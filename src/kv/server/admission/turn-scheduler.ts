@@ -2,7 +2,7 @@
  * Shares the event loop among clients by deficit round robin (Shreedhar and Varghese, 1996). Each client has a
  * `TurnBudget`, and the scheduler sets its quantum according to who else is active.
  */
-import { TURN_MS, TurnBudget } from '../../api/turn-budget.js';
+import { TURN_MS, TurnBudget } from '../../api/turn-budget.ts';
 
 /** The quantum while another client with little load is active. Its requests need several turns, so turns stay short. */
 const CONTENDED_MS = 0.5;

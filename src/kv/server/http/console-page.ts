@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
 import type { Request } from 'express';
-import { bodyResponse, EMPTY_BODY, epochText, type HttpResponse } from './server/response.js';
+import { bodyResponse, EMPTY_BODY, epochText, type HttpResponse } from './server/response.ts';
 
 /** The package refers to itself by name, because the source and the bundle lie at different depths. */
 const FILE = join(createRequire(import.meta.url).resolve('quorate/package.json'), '../dist/console/index.html');

@@ -1,6 +1,6 @@
 /** Estimates how well LevelDB compresses, from rows sampled evenly across the bytes of a set of tables. */
-import { sampleTable } from './reclaim/table-sample.js';
-import { KEY_TRAILER_BYTES } from './recovery/table-format.js';
+import { sampleTable } from './reclaim/table-sample.ts';
+import { KEY_TRAILER_BYTES } from './recovery/table-format.ts';
 
 const TABLES = 8;
 const ROWS_PER_TABLE = 8;

@@ -1,5 +1,5 @@
 /** Errors that report corrupt LevelDB files. Retrying does not help. */
-import { isDiskFull } from '../../../raft/index.js';
+import { isDiskFull } from '../../../raft/index.ts';
 
 export class EngineCorruptError extends Error {
   readonly code = 'ENGINE_CORRUPT';

@@ -17,15 +17,15 @@ import {
   type StateEngine,
   type ThrottledJob,
   type Work,
-} from '../../../raft/index.js';
-import { rangeWith } from '../../../raft/sorted-rows.js';
-import type { TableFile } from './compression-ratio.js';
-import { EngineCorruptError } from './errors.js';
-import { LevelEngine } from './level-engine.js';
-import type { LevelReader } from './level-reader.js';
-import { MemoryRows } from './memory-rows.js';
-import { checkTable } from './recovery/table-check.js';
-import { SerialQueue } from './serial-queue.js';
+} from '../../../raft/index.ts';
+import { rangeWith } from '../../../raft/sorted-rows.ts';
+import type { TableFile } from './compression-ratio.ts';
+import { EngineCorruptError } from './errors.ts';
+import { LevelEngine } from './level-engine.ts';
+import type { LevelReader } from './level-reader.ts';
+import { MemoryRows } from './memory-rows.ts';
+import { checkTable } from './recovery/table-check.ts';
+import { SerialQueue } from './serial-queue.ts';
 
 const POLL_MS = 200;
 /** A compaction that does not fit fails again after each reopening, so the pauses between them grow. */

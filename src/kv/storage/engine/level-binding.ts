@@ -6,8 +6,8 @@
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { ClassicLevel, Iterator } from 'classic-level';
-import type { EngineOp } from '../../../raft/index.js';
-import { tableName } from './recovery/table-format.js';
+import type { EngineOp } from '../../../raft/index.ts';
+import { tableName } from './recovery/table-format.ts';
 
 /** On Node, `Level` is `ClassicLevel`, but only the latter's type declares `compactRange` and `getProperty`. */
 export type Db = ClassicLevel<Uint8Array, Buffer>;

@@ -9,7 +9,7 @@
 import { readdir, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { statVolume, syncDirectory, syncFile } from '../../../file-system.js';
+import { statVolume, syncDirectory, syncFile } from '../../../file-system.ts';
 import type {
   EngineOp,
   EngineRange,
@@ -18,22 +18,22 @@ import type {
   ReclaimOutcome,
   StateEngine,
   ThrottledJob,
-} from '../../../raft/index.js';
-import type { TableFile } from './compression-ratio.js';
-import { EngineCorruptError, isFileFault, mapCorruption } from './errors.js';
-import { BatchPool, type Db, isCompactionDue, liveTables } from './level-binding.js';
-import { levelBuild } from './level-build.js';
-import { writeCheckpoint } from './level-checkpoint.js';
-import { LevelView, readRange, SENTINEL_KEY } from './level-range.js';
-import type { WriteBuffers } from './level-write-buffers.js';
-import { checkLiveTables } from './live-table-check.js';
-import { ReadWriteLock } from './read-write-lock.js';
-import { writeDelayMs } from './reclaim/compaction-backlog.js';
-import { Reclaimer } from './reclaim/reclaimer.js';
-import { logNumber } from './recovery/log-repair.js';
-import { type LevelManifest, readManifest } from './recovery/manifest.js';
-import { markSuspect } from './recovery/table-check.js';
-import type { SerialQueue } from './serial-queue.js';
+} from '../../../raft/index.ts';
+import type { TableFile } from './compression-ratio.ts';
+import { EngineCorruptError, isFileFault, mapCorruption } from './errors.ts';
+import { BatchPool, type Db, isCompactionDue, liveTables } from './level-binding.ts';
+import { levelBuild } from './level-build.ts';
+import { writeCheckpoint } from './level-checkpoint.ts';
+import { LevelView, readRange, SENTINEL_KEY } from './level-range.ts';
+import type { WriteBuffers } from './level-write-buffers.ts';
+import { checkLiveTables } from './live-table-check.ts';
+import { ReadWriteLock } from './read-write-lock.ts';
+import { writeDelayMs } from './reclaim/compaction-backlog.ts';
+import { Reclaimer } from './reclaim/reclaimer.ts';
+import { logNumber } from './recovery/log-repair.ts';
+import { type LevelManifest, readManifest } from './recovery/manifest.ts';
+import { markSuspect } from './recovery/table-check.ts';
+import type { SerialQueue } from './serial-queue.ts';
 
 /** Sorts below every key in use. Compacting this empty range only flushes the memtable. */
 const UNUSED_KEY = Buffer.alloc(0);

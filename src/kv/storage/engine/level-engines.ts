@@ -8,32 +8,31 @@
 import { randomUUID } from 'node:crypto';
 import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { basename, join, sep } from 'node:path';
-import { renamePath, statVolume, syncDirectory, syncFile } from '../../../file-system.js';
+import { renamePath, statVolume, syncDirectory, syncFile } from '../../../file-system.ts';
 import {
   type FileExport,
   type FileImport,
-  freeBuffer,
   isDiskFull,
   type StateEngine,
   type StateEngines,
   spaceOf,
   spareBytes,
-} from '../../../raft/index.js';
-import { compressionRatio, type TableFile } from './compression-ratio.js';
-import { EngineCorruptError, LevelFileError, mapCorruption } from './errors.js';
-import { FullDiskEngine } from './full-disk-engine.js';
-import { disableInfoLog } from './level-binding.js';
-import { levelBuild } from './level-build.js';
-import { bytesOfFiles, LevelEngine, type LevelEngineOptions } from './level-engine.js';
-import { LevelReader, listFiles } from './level-reader.js';
-import { maxOpenFilesFor, SMALL_BUFFER_BYTES } from './level-tuning.js';
-import { WriteBuffers } from './level-write-buffers.js';
-import { logNumber, repairLevelLogs } from './recovery/log-repair.js';
-import { type LevelManifest, readManifest } from './recovery/manifest.js';
-import { rewriteLargeManifest } from './recovery/manifest-rewrite.js';
-import { checkTables, SUSPECT } from './recovery/table-check.js';
-import { SerialQueue } from './serial-queue.js';
-import { ChunkWriter, readChunks, TableChecker } from './transfer/index.js';
+} from '../../../raft/index.ts';
+import { compressionRatio, type TableFile } from './compression-ratio.ts';
+import { EngineCorruptError, LevelFileError, mapCorruption } from './errors.ts';
+import { FullDiskEngine } from './full-disk-engine.ts';
+import { disableInfoLog } from './level-binding.ts';
+import { levelBuild } from './level-build.ts';
+import { bytesOfFiles, LevelEngine, type LevelEngineOptions } from './level-engine.ts';
+import { LevelReader, listFiles } from './level-reader.ts';
+import { maxOpenFilesFor, SMALL_BUFFER_BYTES } from './level-tuning.ts';
+import { WriteBuffers } from './level-write-buffers.ts';
+import { logNumber, repairLevelLogs } from './recovery/log-repair.ts';
+import { type LevelManifest, readManifest } from './recovery/manifest.ts';
+import { rewriteLargeManifest } from './recovery/manifest-rewrite.ts';
+import { checkTables, SUSPECT } from './recovery/table-check.ts';
+import { SerialQueue } from './serial-queue.ts';
+import { ChunkWriter, readChunks, TableChecker } from './transfer/index.ts';
 
 const NAME = /^[a-z0-9-]+$/;
 /**
@@ -68,7 +67,7 @@ export interface LevelEnginesOptions extends Partial<EngineSizes> {
   readonly indexBytes?: number;
   /** Called when an engine runs out of disk space. */
   readonly onFull?: () => void;
-  /** The script of the thread that checks transferred tables. Default: `table-check-worker.js` beside this file. */
+  /** The script of the thread that checks transferred tables. Default: `table-check-worker.ts` beside this file. */
   readonly workerUrl?: URL;
 }
 
@@ -92,7 +91,7 @@ class LevelEngines implements StateEngines {
     const { cacheBytes = CACHE_BYTES, writeBufferBytes = SMALL_BUFFER_BYTES, memtableBytes } = options;
     this.#sizes = { cacheBytes, writeBufferBytes };
     this.#options = options;
-    this.#checker = new TableChecker(options.workerUrl ?? new URL('./table-check-worker.js', import.meta.url));
+    this.#checker = new TableChecker(options.workerUrl ?? new URL('./table-check-worker.ts', import.meta.url));
     this.#writeBuffers = new WriteBuffers(writeBufferBytes, () => memtableBytes?.(this.#open.size) ?? Infinity);
   }
 
@@ -411,7 +410,7 @@ function asOpenError(name: string, error: unknown): unknown {
 export async function openLevelEngines(options: LevelEnginesOptions): Promise<LevelEngines> {
   // When a thread first frees a buffer, V8 discards all optimised code that uses typed arrays. On a new node, that
   // would otherwise happen under load, in the first checkpoint.
-  freeBuffer(Buffer.alloc(1));
+  new ArrayBuffer(1).transfer(0);
   await mkdir(options.directory, { recursive: true });
   const engines = new LevelEngines(options);
   await engines.emptyTrash();

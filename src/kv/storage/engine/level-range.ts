@@ -13,9 +13,9 @@
  */
 
 import { isUtf8 } from 'node:buffer';
-import type { EngineRange, EngineRow } from '../../../raft/index.js';
-import { type Db, type NativeSnapshot, type OpenIterator, openIterator, type RowIterator } from './level-binding.js';
-import { SerialQueue } from './serial-queue.js';
+import type { EngineRange, EngineRow } from '../../../raft/index.ts';
+import { type Db, type NativeSnapshot, type OpenIterator, openIterator, type RowIterator } from './level-binding.ts';
+import { SerialQueue } from './serial-queue.ts';
 
 const PAGE_ROWS = 1000;
 const PAGE_BYTES = 256 * 1024;

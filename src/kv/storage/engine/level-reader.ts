@@ -5,15 +5,15 @@
 import { closeSync, openSync, readSync } from 'node:fs';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { ByteReader } from '../../../raft/byte-reader.js';
-import type { EngineOp, EngineRange, EngineRow } from '../../../raft/index.js';
-import { firstAtLeast, type Row, takeRange } from '../../../raft/sorted-rows.js';
-import { EngineCorruptError } from './errors.js';
-import type { LiveTable } from './level-binding.js';
-import { MemoryRows } from './memory-rows.js';
-import { BATCH_HEADER_BYTES, liveLogs } from './recovery/log-repair.js';
-import { type LevelTable, readManifest } from './recovery/manifest.js';
-import { walkRecords } from './recovery/record-format.js';
+import { ByteReader } from '../../../raft/byte-reader.ts';
+import type { EngineOp, EngineRange, EngineRow } from '../../../raft/index.ts';
+import { firstAtLeast, type Row, takeRange } from '../../../raft/sorted-rows.ts';
+import { EngineCorruptError } from './errors.ts';
+import type { LiveTable } from './level-binding.ts';
+import { MemoryRows } from './memory-rows.ts';
+import { BATCH_HEADER_BYTES, liveLogs } from './recovery/log-repair.ts';
+import { type LevelTable, readManifest } from './recovery/manifest.ts';
+import { walkRecords } from './recovery/record-format.ts';
 import {
   entriesIn,
   FOOTER_BYTES,
@@ -22,7 +22,7 @@ import {
   readFooter,
   readHandle,
   tableName,
-} from './recovery/table-format.js';
+} from './recovery/table-format.ts';
 
 const CACHED_INDEXES = 64;
 

@@ -1,6 +1,6 @@
 /** Checks the tables of an open database, whose compactions may delete them at any moment. */
-import type { TableFile } from './compression-ratio.js';
-import { EngineCorruptError, LevelFileError } from './errors.js';
+import type { TableFile } from './compression-ratio.ts';
+import { EngineCorruptError, LevelFileError } from './errors.ts';
 
 /**
  * @param tables lists the tables that the engine uses at the time of the call

@@ -1,6 +1,6 @@
 /** Written and deleted rows in memory, which take precedence over the rows of a database. */
-import type { EngineOp } from '../../../raft/index.js';
-import { nameOf, type Row } from '../../../raft/sorted-rows.js';
+import type { EngineOp } from '../../../raft/index.ts';
+import { nameOf, type Row } from '../../../raft/sorted-rows.ts';
 
 /** The memory that a row takes besides its bytes. */
 const ROW_OVERHEAD_BYTES = 256;

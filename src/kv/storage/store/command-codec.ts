@@ -1,10 +1,10 @@
 /** Encodes, decodes and inspects log commands through their definitions in the registry. */
 
-import { asBuffer, DecodeError, wholeNumber } from '../../../raft/byte-reader.js';
-import { FIRST_LEVEL, LEVEL_5 } from '../../../shardctrl/index.js';
-import type { WriteCommand } from '../../api/data/keys.js';
-import { WRITES } from './commands/apply-write.js';
-import { requiredLevel } from './commands/definition.js';
+import { asBuffer, DecodeError, wholeNumber } from '../../../raft/byte-reader.ts';
+import { FIRST_LEVEL, LEVEL_5 } from '../../../shardctrl/index.ts';
+import type { WriteCommand } from '../../api/data/keys.ts';
+import { WRITES } from './commands/apply-write.ts';
+import { requiredLevel } from './commands/definition.ts';
 import {
   COMMAND_HEAD_BYTES,
   COMMAND_VERSION,
@@ -12,11 +12,11 @@ import {
   TAG_AT,
   TIMESTAMP_AT,
   Trait,
-} from './format/command-fields.js';
-import type { Malformed } from './format/types.js';
-import { writeHasExpiryTime, writeHasIdempotencyKey, writeHasTtl } from './format/write-codec.js';
-import { type AnyDefinition, definitionOf, definitionOfTag, isWrite, type KvCommand } from './registry.js';
-import { shiftOp, shiftPart } from './txn/members.js';
+} from './format/command-fields.ts';
+import type { Malformed } from './format/types.ts';
+import { writeHasExpiryTime, writeHasIdempotencyKey, writeHasTtl } from './format/write-codec.ts';
+import { type AnyDefinition, definitionOf, definitionOfTag, isWrite, type KvCommand } from './registry.ts';
+import { shiftOp, shiftPart } from './txn/members.ts';
 
 interface TimestampedCommand {
   /** The leader's Unix time when it proposed the command. */

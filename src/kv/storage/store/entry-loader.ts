@@ -1,6 +1,6 @@
 /** Gets log entries ready to apply: decodes each command once, and loads the rows that it reads. */
 
-import { asBuffer, DecodeError } from '../../../raft/byte-reader.js';
+import { asBuffer, DecodeError } from '../../../raft/byte-reader.ts';
 import {
   type EngineRange,
   type EngineRow,
@@ -9,15 +9,15 @@ import {
   type RowPins,
   UnsupportedFormatError,
   type ViewableRows,
-} from '../../../raft/index.js';
-import { decodeHeader } from './command-codec.js';
-import { countWrites } from './commands/batch.js';
-import { type RangeReads, readNow } from './commands/list.js';
-import { malformed } from './format/command-fields.js';
-import type { Malformed } from './format/types.js';
-import type { RowSweeper } from './migration/row-sweeper.js';
-import type { AnyDefinition, KvCommand } from './registry.js';
-import type { StoreState } from './state/store-state.js';
+} from '../../../raft/index.ts';
+import { decodeHeader } from './command-codec.ts';
+import { countWrites } from './commands/batch.ts';
+import { type RangeReads, readNow } from './commands/list.ts';
+import { malformed } from './format/command-fields.ts';
+import type { Malformed } from './format/types.ts';
+import type { RowSweeper } from './migration/row-sweeper.ts';
+import type { AnyDefinition, KvCommand } from './registry.ts';
+import type { StoreState } from './state/store-state.ts';
 
 /** How many decoded commands are kept until they are applied. Any others are decoded a second time. */
 const MAX_DECODED_COMMANDS = 1_024;

@@ -3,8 +3,8 @@ export type {
   KvRecord,
   ListItem,
   WriteResult,
-} from '../../api/data/keys.js';
-export type { BackupPage, BackupView } from './backup/backup-view.js';
+} from '../../api/data/keys.ts';
+export type { BackupPage, BackupView } from './backup/backup-view.ts';
 export {
   addsData,
   decodeCommand,
@@ -18,13 +18,13 @@ export {
   levelOf,
   setTimestamp,
   toClusterTime,
-} from './command-codec.js';
-export { joinWrites, MAX_BATCH_STORED_BYTES } from './commands/batch.js';
-export type { DueRecord, ExpireCommand } from './commands/expire.js';
-export { IDEMPOTENCY_TTL_MS, MAX_TIMESTAMP_LAG_MS, RETRY_PERIOD_MS } from './commands/idempotency.js';
-export type { PinnedRecords } from './commands/list.js';
-export { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from './format/command-fields.js';
-export { decodeChanges, decodeCommits, decodeEvents, type HistoryEvent } from './format/event-codec.js';
+} from './command-codec.ts';
+export { joinWrites, MAX_BATCH_STORED_BYTES } from './commands/batch.ts';
+export type { DueRecord, ExpireCommand } from './commands/expire.ts';
+export { IDEMPOTENCY_TTL_MS, MAX_TIMESTAMP_LAG_MS, RETRY_PERIOD_MS } from './commands/idempotency.ts';
+export type { PinnedRecords } from './commands/list.ts';
+export { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from './format/command-fields.ts';
+export { decodeChanges, decodeCommits, decodeEvents, type HistoryEvent } from './format/event-codec.ts';
 export {
   hasNameIn,
   isInRanges,
@@ -34,8 +34,8 @@ export {
   nameRange,
   reachSlots,
   slotsOfRange,
-} from './format/lock-ranges.js';
-export { txnName } from './format/txn-codec.js';
+} from './format/lock-ranges.ts';
+export { txnName } from './format/txn-codec.ts';
 export {
   appendsOf,
   awaitedKeysOf,
@@ -48,7 +48,7 @@ export {
   logTailsOf,
   readNames,
   writtenNames,
-} from './format/txn-keys.js';
+} from './format/txn-keys.ts';
 export type {
   Committed,
   CommittedTxn,
@@ -61,30 +61,30 @@ export type {
   Verdict,
   Vote,
   WrittenPart,
-} from './format/txn-types.js';
-export type { ListPage, ListRequest, LookupResult, NotServing } from './format/types.js';
-export { type Blocked, LOCKED } from './format/types.js';
-export { KvStateMachine } from './kv-state-machine.js';
-export type { Export } from './migration/record-export.js';
-export { SLOT_RESULTS } from './migration/slot-transitions.js';
-export type { SlotCopy } from './recovery/slot-copies.js';
-export { isWrite, isWriteResult, type KvCommand, type KvResult } from './registry.js';
-export { decodeLookup, decodeResult, encodeLookup, encodeResult } from './result-codec.js';
-export type { HistoryLimits } from './state/history.js';
-export { IdempotencyChecks } from './state/store-state.js';
-export type { JournalSize } from './state/totals-table.js';
-export type { Prepared, TxnView } from './state/txn-table.js';
-export type { ShardVote } from './txn/commit-command.js';
-export { allHold, commitRevision, conclude, miscountedSlot, positionsOf } from './txn/conclude.js';
-export { DEFERRED } from './txn/member-loading.js';
-export { membersOf, NO_SHIFT } from './txn/members.js';
-export { decodePart, encodePart, traitsOf, traitsOfAll } from './txn/part-codec.js';
-export type { Commit } from './txn/participant-commands.js';
-export { hasSmallRanges } from './txn/range-votes.js';
-export type { ReadPart } from './txn/read-part.js';
-export { isRefutable } from './txn/refute.js';
-export { emptyPart, type ShardPart, split } from './txn/split.js';
-export type { Checkpoint, CheckpointReport, CheckpointRequest } from './verify/checkpoint.js';
-export type { ScanPace } from './verify/each-row.js';
-export type { Finding } from './verify/findings.js';
-export type { ListedRecord, RecordListing } from './verify/record-listing.js';
+} from './format/txn-types.ts';
+export type { ListPage, ListRequest, LookupResult, NotServing } from './format/types.ts';
+export { type Blocked, LOCKED } from './format/types.ts';
+export { KvStateMachine } from './kv-state-machine.ts';
+export type { Export } from './migration/record-export.ts';
+export { SLOT_RESULTS } from './migration/slot-transitions.ts';
+export type { SlotCopy } from './recovery/slot-copies.ts';
+export { isWrite, isWriteResult, type KvCommand, type KvResult } from './registry.ts';
+export { decodeLookup, decodeResult, encodeLookup, encodeResult } from './result-codec.ts';
+export type { HistoryLimits } from './state/history.ts';
+export { IdempotencyChecks } from './state/store-state.ts';
+export type { JournalSize } from './state/totals-table.ts';
+export type { Prepared, TxnView } from './state/txn-table.ts';
+export type { ShardVote } from './txn/commit-command.ts';
+export { allHold, commitRevision, conclude, miscountedSlot, positionsOf } from './txn/conclude.ts';
+export { DEFERRED } from './txn/member-loading.ts';
+export { membersOf, NO_SHIFT } from './txn/members.ts';
+export { decodePart, encodePart, traitsOf, traitsOfAll } from './txn/part-codec.ts';
+export type { Commit } from './txn/participant-commands.ts';
+export { hasSmallRanges } from './txn/range-votes.ts';
+export type { ReadPart } from './txn/read-part.ts';
+export { isRefutable } from './txn/refute.ts';
+export { emptyPart, type ShardPart, split } from './txn/split.ts';
+export type { Checkpoint, CheckpointReport, CheckpointRequest } from './verify/checkpoint.ts';
+export type { ScanPace } from './verify/each-row.ts';
+export type { Finding } from './verify/findings.ts';
+export type { ListedRecord, RecordListing } from './verify/record-listing.ts';

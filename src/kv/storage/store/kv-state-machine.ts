@@ -3,7 +3,7 @@
  * deterministic: its only inputs are stored rows and log entries, which carry the leader's timestamp.
  */
 
-import { asBuffer } from '../../../raft/byte-reader.js';
+import { asBuffer } from '../../../raft/byte-reader.ts';
 import type {
   EngineRow,
   Entry,
@@ -12,7 +12,7 @@ import type {
   StateMachine,
   ThrottledJob,
   ViewableRows,
-} from '../../../raft/index.js';
+} from '../../../raft/index.ts';
 import {
   type MoveId,
   NEWEST_LEVEL,
@@ -23,14 +23,14 @@ import {
   type SlotStats,
   type SlotTotals,
   slotOfKey,
-} from '../../../shardctrl/index.js';
-import type { KeyEstimate, RangeCompare } from '../../api/data/keys.js';
-import { isReserved, type Reserved } from '../../api/data/reserved-keys.js';
-import { BackupView } from './backup/backup-view.js';
-import { isKeyWrite, levelOfCommand, timestampOf } from './command-codec.js';
-import { batch, countWrites } from './commands/batch.js';
-import { countPage } from './commands/count.js';
-import { estimateKeys } from './commands/estimate.js';
+} from '../../../shardctrl/index.ts';
+import type { KeyEstimate, RangeCompare } from '../../api/data/keys.ts';
+import { isReserved, type Reserved } from '../../api/data/reserved-keys.ts';
+import { BackupView } from './backup/backup-view.ts';
+import { isKeyWrite, levelOfCommand, timestampOf } from './command-codec.ts';
+import { batch, countWrites } from './commands/batch.ts';
+import { countPage } from './commands/count.ts';
+import { estimateKeys } from './commands/estimate.ts';
 import {
   type DueRecord,
   dueRecords,
@@ -38,43 +38,43 @@ import {
   expire,
   mayBeDue,
   nextExpireCommand,
-} from './commands/expire.js';
-import { IdempotencySweep, rebuildFilter } from './commands/idempotency-scans.js';
-import { listPage, type PinnedRecords, pinRecords, type ServedSlots, servedSlotsOf } from './commands/list.js';
-import { trim } from './commands/trim.js';
-import { EntryLoader } from './entry-loader.js';
-import { TAG_AT } from './format/command-fields.js';
-import { recordKey } from './format/key-layout.js';
-import type { LockKey } from './format/txn-keys.js';
-import type { Invalid, RangeVote, TxnPart } from './format/txn-types.js';
-import type { CountRequest, ListPage, ListRequest, LookupResult, Malformed } from './format/types.js';
-import { ChangeExport } from './migration/change-export.js';
-import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
-import { estimateRecords } from './migration/page-command.js';
-import { RecordExport } from './migration/record-export.js';
-import { RowSweeper } from './migration/row-sweeper.js';
-import { type SlotCopy, slotCopies } from './recovery/slot-copies.js';
-import type { KvResult } from './registry.js';
-import { rowFault } from './row-faults.js';
-import { SubjectKind, type TrackedChange } from './state/change-table.js';
-import type { History } from './state/history.js';
-import type { RecentChanges } from './state/recent-changes.js';
-import { queryRecord, SLOT_INDEX_ROWS } from './state/record-table.js';
-import { loadRow, queryRows } from './state/row-queries.js';
-import { slotsWhere } from './state/slot-sets.js';
-import { checkStoredLevel, type StoreOptions, StoreState } from './state/store-state.js';
-import type { TxnView } from './state/txn-table.js';
-import { replicatedRowFilter, type UnownedRows } from './state/unowned-rows.js';
-import { txnCommit } from './txn/commit-command.js';
-import { txnBegin, txnDecide, txnForget } from './txn/home-commands.js';
-import { txnLock } from './txn/lock-command.js';
-import { txnFinish, txnPrepare } from './txn/participant-commands.js';
-import { readRangeVote } from './txn/range-votes.js';
-import { type ReadPart, readKeys, readPart, recordedResult, withRecords } from './txn/read-part.js';
-import { seemsRefuted } from './txn/refute.js';
-import { txn } from './txn/txn-command.js';
-import { Checkpoint } from './verify/checkpoint.js';
-import { copyMemoryState } from './verify/memory-state.js';
+} from './commands/expire.ts';
+import { IdempotencySweep, rebuildFilter } from './commands/idempotency-scans.ts';
+import { listPage, type PinnedRecords, pinRecords, type ServedSlots, servedSlotsOf } from './commands/list.ts';
+import { trim } from './commands/trim.ts';
+import { EntryLoader } from './entry-loader.ts';
+import { TAG_AT } from './format/command-fields.ts';
+import { recordKey } from './format/key-layout.ts';
+import type { LockKey } from './format/txn-keys.ts';
+import type { Invalid, RangeVote, TxnPart } from './format/txn-types.ts';
+import type { CountRequest, ListPage, ListRequest, LookupResult, Malformed } from './format/types.ts';
+import { ChangeExport } from './migration/change-export.ts';
+import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.ts';
+import { estimateRecords } from './migration/page-command.ts';
+import { RecordExport } from './migration/record-export.ts';
+import { RowSweeper } from './migration/row-sweeper.ts';
+import { type SlotCopy, slotCopies } from './recovery/slot-copies.ts';
+import type { KvResult } from './registry.ts';
+import { rowFault } from './row-faults.ts';
+import { SubjectKind, type TrackedChange } from './state/change-table.ts';
+import type { History } from './state/history.ts';
+import type { RecentChanges } from './state/recent-changes.ts';
+import { queryRecord, SLOT_INDEX_ROWS } from './state/record-table.ts';
+import { loadRow, queryRows } from './state/row-queries.ts';
+import { slotsWhere } from './state/slot-sets.ts';
+import { checkStoredLevel, type StoreOptions, StoreState } from './state/store-state.ts';
+import type { TxnView } from './state/txn-table.ts';
+import { replicatedRowFilter, type UnownedRows } from './state/unowned-rows.ts';
+import { txnCommit } from './txn/commit-command.ts';
+import { txnBegin, txnDecide, txnForget } from './txn/home-commands.ts';
+import { txnLock } from './txn/lock-command.ts';
+import { txnFinish, txnPrepare } from './txn/participant-commands.ts';
+import { readRangeVote } from './txn/range-votes.ts';
+import { type ReadPart, readKeys, readPart, recordedResult, withRecords } from './txn/read-part.ts';
+import { seemsRefuted } from './txn/refute.ts';
+import { txn } from './txn/txn-command.ts';
+import { Checkpoint } from './verify/checkpoint.ts';
+import { copyMemoryState } from './verify/memory-state.ts';
 
 type CheckpointCallback = (checkpoint: Checkpoint | null) => void;
 

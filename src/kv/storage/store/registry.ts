@@ -1,16 +1,16 @@
 /** Lists every command that a shard's log can contain. Encoding, dispatch and the union types derive from this list. */
 
-import type { WriteCommand, WriteResult } from '../../api/data/keys.js';
-import { WRITES } from './commands/apply-write.js';
-import { batch } from './commands/batch.js';
-import type { CommandDefinition } from './commands/definition.js';
-import { expire } from './commands/expire.js';
-import { setLevel } from './commands/set-level.js';
-import { trim } from './commands/trim.js';
-import type { Malformed } from './format/types.js';
-import { forget } from './migration/forget-command.js';
-import { page } from './migration/page-command.js';
-import { restoreCancel, restoreClose, restoreOpen } from './migration/restore-commands.js';
+import type { WriteCommand, WriteResult } from '../../api/data/keys.ts';
+import { WRITES } from './commands/apply-write.ts';
+import { batch } from './commands/batch.ts';
+import type { CommandDefinition } from './commands/definition.ts';
+import { expire } from './commands/expire.ts';
+import { setLevel } from './commands/set-level.ts';
+import { trim } from './commands/trim.ts';
+import type { Malformed } from './format/types.ts';
+import { forget } from './migration/forget-command.ts';
+import { page } from './migration/page-command.ts';
+import { restoreCancel, restoreClose, restoreOpen } from './migration/restore-commands.ts';
 import {
   abortImport,
   beginExport,
@@ -21,14 +21,14 @@ import {
   release,
   thaw,
   unfreeze,
-} from './migration/slot-commands.js';
-import { fenceMoves, reassign } from './recovery/recovery-commands.js';
-import { txnCommit } from './txn/commit-command.js';
-import { txnBegin, txnDecide, txnForget, txnResolve } from './txn/home-commands.js';
-import { txnLock } from './txn/lock-command.js';
-import { txnFinish, txnPrepare } from './txn/participant-commands.js';
-import { txn } from './txn/txn-command.js';
-import { mark } from './verify/mark-command.js';
+} from './migration/slot-commands.ts';
+import { fenceMoves, reassign } from './recovery/recovery-commands.ts';
+import { txnCommit } from './txn/commit-command.ts';
+import { txnBegin, txnDecide, txnForget, txnResolve } from './txn/home-commands.ts';
+import { txnLock } from './txn/lock-command.ts';
+import { txnFinish, txnPrepare } from './txn/participant-commands.ts';
+import { txn } from './txn/txn-command.ts';
+import { mark } from './verify/mark-command.ts';
 
 /** The writes to a key, then the other commands in order of tag. Tags 5 and 8 are unused. */
 const COMMANDS = [

@@ -15,11 +15,11 @@
  *   json                := JSON of any other result
  */
 
-import { ByteReader, DecodeError } from '../../../raft/byte-reader.js';
-import { SlotState } from '../../../shardctrl/index.js';
-import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE } from '../../api/format/content-type.js';
-import type { LookupResult, NotServing } from './format/types.js';
-import { type KvResult, RESULT_KINDS } from './registry.js';
+import { ByteReader, DecodeError } from '../../../raft/byte-reader.ts';
+import { SlotState } from '../../../shardctrl/index.ts';
+import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE } from '../../api/format/content-type.ts';
+import type { LookupResult, NotServing } from './format/types.ts';
+import { type KvResult, RESULT_KINDS } from './registry.ts';
 
 const FORMAT = 1;
 /** Tag 9 is retired. */

@@ -3,20 +3,20 @@
  * have no checksum; they are compared with their record when used.
  */
 
-import { CorruptStateError } from '../../api/format/corrupt-state-error.js';
-import { idempotencyFault } from '../../api/format/idempotency-codec.js';
-import { recordFault } from '../../api/format/record-codec.js';
-import { idOfIdempotencyRow, keyOfRecord, Table } from './format/key-layout.js';
-import { changeRowFault } from './state/change-table.js';
-import { decodeHandoffs } from './state/handoffs.js';
-import { readHistoryRow } from './state/history.js';
-import { decodeRow } from './state/memory-table.js';
-import { decodeReceipt } from './state/receipts.js';
-import { servedInBlock } from './state/slot-control.js';
-import { decodeMeta } from './state/store-state.js';
-import { totalsFault } from './state/totals-table.js';
-import { PREPARED_ROW, RECORD_ROW } from './state/txn-table.js';
-import { decodeMarker } from './state/unowned-rows.js';
+import { CorruptStateError } from '../../api/format/corrupt-state-error.ts';
+import { idempotencyFault } from '../../api/format/idempotency-codec.ts';
+import { recordFault } from '../../api/format/record-codec.ts';
+import { idOfIdempotencyRow, keyOfRecord, Table } from './format/key-layout.ts';
+import { changeRowFault } from './state/change-table.ts';
+import { decodeHandoffs } from './state/handoffs.ts';
+import { readHistoryRow } from './state/history.ts';
+import { decodeRow } from './state/memory-table.ts';
+import { decodeReceipt } from './state/receipts.ts';
+import { servedInBlock } from './state/slot-control.ts';
+import { decodeMeta } from './state/store-state.ts';
+import { totalsFault } from './state/totals-table.ts';
+import { PREPARED_ROW, RECORD_ROW } from './state/txn-table.ts';
+import { decodeMarker } from './state/unowned-rows.ts';
 
 /** Describes the corruption in a row, or returns null if it is intact. */
 export function rowFault(key: Buffer, value: Buffer): string | null {

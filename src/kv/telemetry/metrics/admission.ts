@@ -1,5 +1,5 @@
 /** The metrics of the byte budget and of rate limits. */
-import { counter, gauge, type Metric, type Series } from './metric.js';
+import { counter, gauge, type Metric, type Series } from './metric.ts';
 
 interface Pool {
   readonly bytes: number;

@@ -1,6 +1,6 @@
 /** Metrics of access control. */
-import { byLabel, counter, gauge, type Metric } from './metric.js';
-import type { MetricSources } from './sources.js';
+import { byLabel, counter, gauge, type Metric } from './metric.ts';
+import type { MetricSources } from './sources.ts';
 
 export const authMetrics = ({ auth }: MetricSources): Metric[] => [
   counter('quorate_auth_denials_total', 'Requests and batch operations denied', () =>

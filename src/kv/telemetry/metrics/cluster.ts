@@ -1,5 +1,5 @@
 /** The metrics of membership, upgrades and resharding plans. */
-import type { NodeId } from '../../../raft/index.js';
+import type { NodeId } from '../../../raft/index.ts';
 import {
   CONTROLLER_GROUP,
   isRecovering,
@@ -8,17 +8,17 @@ import {
   type PlanState,
   rebuildsOf,
   shardName,
-} from '../../../shardctrl/index.js';
-import { problemCause } from '../../api/admin/cluster.js';
-import { FINDING_CODES } from '../../api/admin/findings.js';
-import type { VerificationStatus } from '../../api/index.js';
-import { controllerMachineOf } from '../../cluster/map/controller-service.js';
-import { RESOURCES } from '../../cluster/peers/delay-meter.js';
-import { backupCorruptionOf, lastBackupOf, lastPointOf } from '../../maintenance/backup/last-backup.js';
-import { verificationStatusOf } from '../../maintenance/verify/schedule.js';
-import { progressOf } from '../monitor/controller-observer.js';
-import { gauge, histogram, type Metric, type Reading, type Series } from './metric.js';
-import type { MetricSources } from './sources.js';
+} from '../../../shardctrl/index.ts';
+import { problemCause } from '../../api/admin/cluster.ts';
+import { FINDING_CODES } from '../../api/admin/findings.ts';
+import type { VerificationStatus } from '../../api/index.ts';
+import { controllerMachineOf } from '../../cluster/map/controller-service.ts';
+import { RESOURCES } from '../../cluster/peers/delay-meter.ts';
+import { backupCorruptionOf, lastBackupOf, lastPointOf } from '../../maintenance/backup/last-backup.ts';
+import { verificationStatusOf } from '../../maintenance/verify/schedule.ts';
+import { progressOf } from '../monitor/controller-observer.ts';
+import { gauge, histogram, type Metric, type Reading, type Series } from './metric.ts';
+import type { MetricSources } from './sources.ts';
 
 const PLAN_STATES: readonly PlanState['status'][] = ['running', 'paused', 'done', 'failed', 'cancelled'];
 

@@ -1,8 +1,8 @@
 /** The metrics of the memory setting, the cache and compression. */
-import { filterBytesOf } from '../../cluster/replica/state-access.js';
-import type { MemoryPlan } from '../../config/resources/memory-plan.js';
-import { byLabel, counter, gauge, type Metric } from './metric.js';
-import type { MetricSources } from './sources.js';
+import { filterBytesOf } from '../../cluster/replica/state-access.ts';
+import type { MemoryPlan } from '../../config/resources/memory-plan.ts';
+import { byLabel, counter, gauge, type Metric } from './metric.ts';
+import type { MetricSources } from './sources.ts';
 
 export const memoryMetrics = (
   node: MetricSources,

@@ -2,7 +2,7 @@
  * Declares metrics. A metric holds no state: it reads the numbers that a component keeps when `/metrics` is scraped, so
  * a series disappears with its shard or peer. List each metric in docs/operators/monitoring.md.
  */
-import type { DurationHistogram } from '../../../raft/index.js';
+import type { DurationHistogram } from '../../../raft/index.ts';
 
 /** The label `node` is added to every series. */
 export type Series<Value = number> = readonly [labels: Readonly<Record<string, string>>, value: Value];

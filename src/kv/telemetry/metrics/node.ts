@@ -1,13 +1,13 @@
 /** The metrics of a `ClusterNode`. */
-import type { LogStorage, NodeId } from '../../../raft/index.js';
-import { authMetrics } from './auth.js';
-import { clusterMetrics, planMetrics } from './cluster.js';
-import type { Metric } from './metric.js';
-import { raftMetrics } from './raft.js';
-import { leaseMetrics, requestMetrics, snapshotReadMetrics, transactionMetrics, watchMetrics } from './requests.js';
-import type { MetricSources } from './sources.js';
-import { storageMetrics } from './storage.js';
-import { throttleMetrics } from './throttle.js';
+import type { LogStorage, NodeId } from '../../../raft/index.ts';
+import { authMetrics } from './auth.ts';
+import { clusterMetrics, planMetrics } from './cluster.ts';
+import type { Metric } from './metric.ts';
+import { raftMetrics } from './raft.ts';
+import { leaseMetrics, requestMetrics, snapshotReadMetrics, transactionMetrics, watchMetrics } from './requests.ts';
+import type { MetricSources } from './sources.ts';
+import { storageMetrics } from './storage.ts';
+import { throttleMetrics } from './throttle.ts';
 
 export const nodeMetrics = (self: NodeId, node: MetricSources, log: LogStorage): Metric[] => [
   ...requestMetrics(node),

@@ -1,11 +1,11 @@
 /** The metrics of the process, its event loop and its build. `process_*` names are those of all Prometheus clients. */
 import { getHeapStatistics } from 'node:v8';
-import { type Clock, DurationHistogram, every } from '../../../raft/index.js';
-import type { Budget } from '../../config/resources/budget.js';
-import { countOpenFiles, cpuMs } from '../../config/resources/process-limits.js';
-import type { Usage } from '../../config/resources/usage.js';
-import { readVersion } from '../../config/resources/version.js';
-import { counter, gauge, histogram, type Metric, type Series } from './metric.js';
+import { type Clock, DurationHistogram, every } from '../../../raft/index.ts';
+import type { Budget } from '../../config/resources/budget.ts';
+import { countOpenFiles, cpuMs } from '../../config/resources/process-limits.ts';
+import type { Usage } from '../../config/resources/usage.ts';
+import { readVersion } from '../../config/resources/version.ts';
+import { counter, gauge, histogram, type Metric, type Series } from './metric.ts';
 
 const PROBE_INTERVAL_MS = 100;
 

@@ -1,8 +1,8 @@
 /** The metrics of leadership and replication. */
-import type { Replica, ReplicaId, SnapshotProgress } from '../../../raft/index.js';
-import { groupLabel } from '../../../shardctrl/index.js';
-import { byLabel, counter, gauge, histogram, type Metric, type Series } from './metric.js';
-import { activeReplicas, type MetricSources, perReplica } from './sources.js';
+import type { Replica, ReplicaId, SnapshotProgress } from '../../../raft/index.ts';
+import { groupLabel } from '../../../shardctrl/index.ts';
+import { byLabel, counter, gauge, histogram, type Metric, type Series } from './metric.ts';
+import { activeReplicas, type MetricSources, perReplica } from './sources.ts';
 
 export function raftMetrics(node: MetricSources): Metric[] {
   const { stats } = node.host;

@@ -1,5 +1,5 @@
 /** The metrics of the Redis listener, beyond the request metrics that it shares with HTTP. */
-import { counter, gauge, type Metric, type Series } from './metric.js';
+import { counter, gauge, type Metric, type Series } from './metric.ts';
 
 export function redisMetrics(statistics: {
   readonly connections: () => number;

@@ -1,7 +1,7 @@
 /** The metrics of requests, transactions and watches. */
-import type { DurationHistogram, Replica } from '../../../raft/index.js';
-import { byLabel, counter, gauge, histogram, type Metric, type Series } from './metric.js';
-import { type MetricSources, perShard } from './sources.js';
+import type { DurationHistogram, Replica } from '../../../raft/index.ts';
+import { byLabel, counter, gauge, histogram, type Metric, type Series } from './metric.ts';
+import { type MetricSources, perShard } from './sources.ts';
 
 export function requestMetrics(node: MetricSources): Metric[] {
   const { operations } = node.monitor.requests;

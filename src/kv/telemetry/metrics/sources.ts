@@ -1,21 +1,21 @@
 /** The components that the metrics of a node read, and helpers for series per replica. */
-import type { Replica } from '../../../raft/index.js';
-import { CONTROLLER_GROUP, groupLabel } from '../../../shardctrl/index.js';
-import type { AdminService } from '../../api/index.js';
-import type { Authenticator } from '../../auth/authenticator.js';
-import type { Components } from '../../cluster/components.js';
-import type { StopGuard } from '../../cluster/membership/stop-guard.js';
-import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import type { RateController } from '../../cluster/throttle/rate-controller.js';
-import type { Coordination } from '../../data/lease/coordination.js';
-import type { Router } from '../../data/routing/router.js';
-import type { SnapshotService } from '../../data/snapshot-reads/snapshot-service.js';
-import type { Transactions } from '../../data/txn/transactions.js';
-import type { WatchService } from '../../data/watch/watch-service.js';
-import type { LoadMeter } from '../../reshard/load/load-meter.js';
-import type { KvStateMachine } from '../../storage/store/index.js';
-import type { Monitor } from '../monitor/monitor.js';
-import type { Series } from './metric.js';
+import type { Replica } from '../../../raft/index.ts';
+import { CONTROLLER_GROUP, groupLabel } from '../../../shardctrl/index.ts';
+import type { AdminService } from '../../api/index.ts';
+import type { Authenticator } from '../../auth/authenticator.ts';
+import type { Components } from '../../cluster/components.ts';
+import type { StopGuard } from '../../cluster/membership/stop-guard.ts';
+import { kvMachineOf } from '../../cluster/replica/state-access.ts';
+import type { RateController } from '../../cluster/throttle/rate-controller.ts';
+import type { Coordination } from '../../data/lease/coordination.ts';
+import type { Router } from '../../data/routing/router.ts';
+import type { SnapshotService } from '../../data/snapshot-reads/snapshot-service.ts';
+import type { Transactions } from '../../data/txn/transactions.ts';
+import type { WatchService } from '../../data/watch/watch-service.ts';
+import type { LoadMeter } from '../../reshard/load/load-meter.ts';
+import type { KvStateMachine } from '../../storage/store/index.ts';
+import type { Monitor } from '../monitor/monitor.ts';
+import type { Series } from './metric.ts';
 
 export interface MetricSources
   extends Components<'health' | 'clusterClock' | 'host' | 'maps' | 'outages' | 'throttle'> {

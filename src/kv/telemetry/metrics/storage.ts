@@ -1,10 +1,10 @@
 /** The metrics of stored data, the write-ahead log and the disk. */
-import type { LogStorage } from '../../../raft/index.js';
-import { SlotState } from '../../../shardctrl/index.js';
-import { kvMachineOf, shardReplicas } from '../../cluster/replica/state-access.js';
-import { stateBytesOf } from '../../maintenance/compaction/compactor.js';
-import { counter, gauge, histogram, type Metric } from './metric.js';
-import { type MetricSources, perReplica, perShard } from './sources.js';
+import type { LogStorage } from '../../../raft/index.ts';
+import { SlotState } from '../../../shardctrl/index.ts';
+import { kvMachineOf, shardReplicas } from '../../cluster/replica/state-access.ts';
+import { stateBytesOf } from '../../maintenance/compaction/compactor.ts';
+import { counter, gauge, histogram, type Metric } from './metric.ts';
+import { type MetricSources, perReplica, perShard } from './sources.ts';
 
 export const storageMetrics = (node: MetricSources, log: LogStorage): Metric[] => [
   gauge(

@@ -1,6 +1,6 @@
 /** Metrics of background work and its throttle. */
-import { counter, gauge, type Metric, type Series } from './metric.js';
-import type { MetricSources } from './sources.js';
+import { counter, gauge, type Metric, type Series } from './metric.ts';
+import type { MetricSources } from './sources.ts';
 
 export function throttleMetrics({ throttle, rateController }: MetricSources): Metric[] {
   const byKind = (read: (stats: typeof throttle.stats.copy) => number) => () =>

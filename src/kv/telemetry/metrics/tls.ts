@@ -1,6 +1,6 @@
 /** Metrics of a node's certificates. */
-import type { CredentialStore } from '../../config/tls/credential-store.js';
-import { byLabel, counter, gauge, type Metric } from './metric.js';
+import type { CredentialStore } from '../../config/tls/credential-store.ts';
+import { byLabel, counter, gauge, type Metric } from './metric.ts';
 
 export const tlsMetrics = (store: CredentialStore): Metric[] => [
   gauge('quorate_tls_certificate_expiry_timestamp_seconds', 'Unix time at which a certificate expires', () =>

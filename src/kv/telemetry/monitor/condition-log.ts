@@ -1,5 +1,5 @@
 /** Turns repeated observations of a state into one log line per change. */
-import type { Clock, EventSink } from '../../../raft/index.js';
+import type { Clock, EventSink } from '../../../raft/index.ts';
 
 /** A problem is logged once it has lasted this long, which an ordinary election or a late heartbeat does not. */
 const PROBLEM_MS = 2_000;

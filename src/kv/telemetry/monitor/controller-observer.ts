@@ -13,10 +13,10 @@ import {
   type PlanState,
   type ShardMap,
   shardName,
-} from '../../../shardctrl/index.js';
-import type { Components } from '../../cluster/components.js';
-import { controllerMachineOf } from '../../cluster/map/controller-service.js';
-import { drainEvents } from './drain-events.js';
+} from '../../../shardctrl/index.ts';
+import type { Components } from '../../cluster/components.ts';
+import { controllerMachineOf } from '../../cluster/map/controller-service.ts';
+import { drainEvents } from './drain-events.ts';
 
 export type ControllerObserverOptions = Components<'self' | 'clock' | 'clusterClock' | 'host' | 'event'>;
 

@@ -1,6 +1,6 @@
 /** Finds the starts, cancellations and ends of drains in the history of the shard map. */
-import type { NodeId } from '../../../raft/index.js';
-import type { ShardMap } from '../../../shardctrl/index.js';
+import type { NodeId } from '../../../raft/index.ts';
+import type { ShardMap } from '../../../shardctrl/index.ts';
 
 interface DrainEvent {
   readonly message: string;

@@ -1,8 +1,8 @@
 /** Passes a node's events to its log, and keeps the latest for `GET /v1/cluster/events`. */
-import type { Clock, EventSink, NodeId } from '../../../raft/index.js';
-import { groupLabel } from '../../../shardctrl/index.js';
-import type { EventView } from '../../api/index.js';
-import { EVENTS_KEPT } from '../../api/limits/cluster-limits.js';
+import type { Clock, EventSink, NodeId } from '../../../raft/index.ts';
+import { groupLabel } from '../../../shardctrl/index.ts';
+import type { EventView } from '../../api/index.ts';
+import { EVENTS_KEPT } from '../../api/limits/cluster-limits.ts';
 
 /** Other fields go to the log only: they may hold keys or stack traces, which the `monitor` role must not see. */
 const PUBLIC_FIELDS = [

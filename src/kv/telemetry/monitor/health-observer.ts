@@ -1,10 +1,10 @@
 /** Logs changes of this node's readiness, its peers' reachability, the leaders of its replicas and the groups' majorities. */
-import { every, type GroupId, type NodeId, type Replica, type Timer } from '../../../raft/index.js';
-import { groupName, groupsOf, hasMajority, isFormed, nodesOf } from '../../../shardctrl/index.js';
-import type { ReadinessView } from '../../api/index.js';
-import type { Components } from '../../cluster/components.js';
-import type { LossReports } from '../../cluster/peers/loss-reports.js';
-import { type Condition, ConditionLog } from './condition-log.js';
+import { every, type GroupId, type NodeId, type Replica, type Timer } from '../../../raft/index.ts';
+import { groupName, groupsOf, hasMajority, isFormed, nodesOf } from '../../../shardctrl/index.ts';
+import type { ReadinessView } from '../../api/index.ts';
+import type { Components } from '../../cluster/components.ts';
+import type { LossReports } from '../../cluster/peers/loss-reports.ts';
+import { type Condition, ConditionLog } from './condition-log.ts';
 
 const POLL_MS = 1_000;
 

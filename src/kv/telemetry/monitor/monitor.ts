@@ -3,25 +3,25 @@
  * here is replicated, so it keeps working without a quorum.
  */
 import * as z from 'zod';
-import { type DiskSpace, DurationHistogram, type GroupId, type LogStorage, type NodeId } from '../../../raft/index.js';
-import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
-import { event, eventLevel, monitoringRoutes, type NodeStats, nodeStats } from '../../api/admin/monitoring.js';
-import type { ClientLatencyView, EventsView, EventView, InputOf, StatsView } from '../../api/index.js';
-import { RATE_WINDOW_S } from '../../api/limits/cluster-limits.js';
-import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.js';
-import { gather } from '../../cluster/rpc/gather.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
-import { defineMethod, Method, type RpcMethod } from '../../cluster/rpc/typed-rpc.js';
-import { stateBytesOf } from '../../maintenance/compaction/compactor.js';
-import { ControllerObserver, type ControllerObserverOptions } from './controller-observer.js';
-import { mergeEvents } from './event-log.js';
-import { HealthObserver, type HealthObserverOptions } from './health-observer.js';
-import { nodeLatencySchema, PlanLatency, type PlanPeriod, planPeriodSchema, sumLatencies } from './plan-latency.js';
-import { RequestCounters } from './request-counters.js';
-import type { ResourceUse } from './resource-meter.js';
-import { isKeyRequest, type OperationCounts, totalTraffic, trafficSchema } from './traffic.js';
-import { INTERVAL_MS, TrafficHistory } from './traffic-history.js';
-import { warnOnTwoReplicas } from './two-replica-warning.js';
+import { type DiskSpace, DurationHistogram, type GroupId, type LogStorage, type NodeId } from '../../../raft/index.ts';
+import { CONTROLLER_GROUP } from '../../../shardctrl/index.ts';
+import { event, eventLevel, monitoringRoutes, type NodeStats, nodeStats } from '../../api/admin/monitoring.ts';
+import type { ClientLatencyView, EventsView, EventView, InputOf, StatsView } from '../../api/index.ts';
+import { RATE_WINDOW_S } from '../../api/limits/cluster-limits.ts';
+import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.ts';
+import { gather } from '../../cluster/rpc/gather.ts';
+import type { Rpc } from '../../cluster/rpc/rpc.ts';
+import { defineMethod, Method, type RpcMethod } from '../../cluster/rpc/typed-rpc.ts';
+import { stateBytesOf } from '../../maintenance/compaction/compactor.ts';
+import { ControllerObserver, type ControllerObserverOptions } from './controller-observer.ts';
+import { mergeEvents } from './event-log.ts';
+import { HealthObserver, type HealthObserverOptions } from './health-observer.ts';
+import { nodeLatencySchema, PlanLatency, type PlanPeriod, planPeriodSchema, sumLatencies } from './plan-latency.ts';
+import { RequestCounters } from './request-counters.ts';
+import type { ResourceUse } from './resource-meter.ts';
+import { isKeyRequest, type OperationCounts, totalTraffic, trafficSchema } from './traffic.ts';
+import { INTERVAL_MS, TrafficHistory } from './traffic-history.ts';
+import { warnOnTwoReplicas } from './two-replica-warning.ts';
 
 /** A node that takes longer is reported as missing. */
 const GATHER_TIMEOUT_MS = 1_000;

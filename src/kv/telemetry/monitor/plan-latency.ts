@@ -5,11 +5,11 @@
  * its recent requests in short slices of cluster time, and adds a slice to the totals of a plan when the slice expires.
  */
 import * as z from 'zod';
-import { PLANS_KEPT } from '../../../shardctrl/index.js';
-import type { ClientLatencyView } from '../../api/index.js';
-import { LATENCY_BEFORE_PLAN_S } from '../../api/limits/cluster-limits.js';
-import { LatencyHistogram, latencyCountsSchema } from '../../cluster/throttle/latency-histogram.js';
-import type { ClusterClock } from '../../cluster/time/cluster-clock.js';
+import { PLANS_KEPT } from '../../../shardctrl/index.ts';
+import type { ClientLatencyView } from '../../api/index.ts';
+import { LATENCY_BEFORE_PLAN_S } from '../../api/limits/cluster-limits.ts';
+import { LatencyHistogram, latencyCountsSchema } from '../../cluster/throttle/latency-histogram.ts';
+import type { ClusterClock } from '../../cluster/time/cluster-clock.ts';
 
 const SLICE_MS = 100;
 const SLICES_BEFORE = (LATENCY_BEFORE_PLAN_S * 1_000) / SLICE_MS;

@@ -1,7 +1,7 @@
 /** Counts and times every HTTP response. The metrics and the statistics API both read these numbers. */
-import { DurationHistogram } from '../../../raft/index.js';
-import { ERRORS } from '../../api/errors.js';
-import type { ApiMetrics, ApiOperation } from '../../api/telemetry/request-observers.js';
+import { DurationHistogram } from '../../../raft/index.ts';
+import { ERRORS } from '../../api/errors.ts';
+import type { ApiMetrics, ApiOperation } from '../../api/telemetry/request-observers.ts';
 
 const STATUSES = [200, 201, 202, 204, 304, ...Object.values(ERRORS).map(({ status }) => status)].sort();
 

@@ -1,8 +1,8 @@
 /** Measures the CPU and memory use of this process and the latency of its disk, over the last `RATE_WINDOW_S` seconds. */
-import { type Clock, type DurationHistogram, every } from '../../../raft/index.js';
-import type { NodeStats } from '../../api/admin/monitoring.js';
-import { RATE_WINDOW_S } from '../../api/limits/cluster-limits.js';
-import { durationAtRank } from './traffic.js';
+import { type Clock, type DurationHistogram, every } from '../../../raft/index.ts';
+import type { NodeStats } from '../../api/admin/monitoring.ts';
+import { RATE_WINDOW_S } from '../../api/limits/cluster-limits.ts';
+import { durationAtRank } from './traffic.ts';
 
 const SAMPLE_MS = 1_000;
 

@@ -2,10 +2,10 @@
  * Keeps the recent traffic of each node in fixed intervals. These are numbered by Unix time, so that those of
  * different nodes line up. A peer's intervals stay after it fails, or past traffic would seem to have been lower.
  */
-import type { Clock, NodeId, Timer } from '../../../raft/index.js';
-import type { StatsView } from '../../api/index.js';
-import { STATS_KEPT_S } from '../../api/limits/cluster-limits.js';
-import { addTraffic, NO_TRAFFIC, ratesOf, type Traffic } from './traffic.js';
+import type { Clock, NodeId, Timer } from '../../../raft/index.ts';
+import type { StatsView } from '../../api/index.ts';
+import { STATS_KEPT_S } from '../../api/limits/cluster-limits.ts';
+import { addTraffic, NO_TRAFFIC, ratesOf, type Traffic } from './traffic.ts';
 
 export const INTERVAL_MS = 2_000;
 

@@ -1,9 +1,9 @@
 /** Request totals that can be added over nodes and subtracted over time, which percentiles cannot. */
 import * as z from 'zod';
-import { DURATION_BOUNDS_MS } from '../../../raft/index.js';
-import type { StatsView } from '../../api/index.js';
-import type { ApiOperation } from '../../api/telemetry/request-observers.js';
-import type { RequestCounters } from './request-counters.js';
+import { DURATION_BOUNDS_MS } from '../../../raft/index.ts';
+import type { StatsView } from '../../api/index.ts';
+import type { ApiOperation } from '../../api/telemetry/request-observers.ts';
+import type { RequestCounters } from './request-counters.ts';
 
 const EMPTY = new Array<number>(DURATION_BOUNDS_MS.length + 1).fill(0);
 const buckets = z.array(z.number()).length(EMPTY.length);

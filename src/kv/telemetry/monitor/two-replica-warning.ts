@@ -1,7 +1,7 @@
 /** Warns about local shards with exactly two replicas, which lose their quorum when either node is down. */
-import type { EventSink, GroupId, NodeId } from '../../../raft/index.js';
-import { shardName } from '../../../shardctrl/index.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { EventSink, GroupId, NodeId } from '../../../raft/index.ts';
+import { shardName } from '../../../shardctrl/index.ts';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
 
 /** Logs once per shard, and again after its members change. */
 export function warnOnTwoReplicas(self: NodeId, maps: ShardMapCache, event: EventSink): void {

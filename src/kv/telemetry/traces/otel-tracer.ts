@@ -1,7 +1,7 @@
 /** Implements the tracing port with the OpenTelemetry API. */
 import * as otel from '@opentelemetry/api';
 import { W3CTraceContextPropagator } from '@opentelemetry/core';
-import type { Span, SpanAttributes, TraceHeaders, Tracer } from '../../api/telemetry/tracing.js';
+import type { Span, SpanAttributes, TraceHeaders, Tracer } from '../../api/telemetry/tracing.ts';
 
 const propagator = new W3CTraceContextPropagator();
 

@@ -3,10 +3,10 @@ import { callWithTimeout, ExportResultCode } from '@opentelemetry/core';
 import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace-otlp-http';
 import { OTLPTraceExporter as ProtobufExporter } from '@opentelemetry/exporter-trace-otlp-proto';
 import { defaultResource, detectResources, envDetector, resourceFromAttributes } from '@opentelemetry/resources';
-import { BasicTracerProvider, BatchSpanProcessor, type SpanExporter } from '@opentelemetry/sdk-trace-node';
-import type { Tracer } from '../../api/telemetry/tracing.js';
-import type { NodeLogger } from '../logger.js';
-import { createOtelTracer } from './otel-tracer.js';
+import { BatchSpanProcessor, type SpanExporter, TracerProvider } from '@opentelemetry/sdk-trace';
+import type { Tracer } from '../../api/telemetry/tracing.ts';
+import type { NodeLogger } from '../logger.ts';
+import { createOtelTracer } from './otel-tracer.ts';
 
 /** An unreachable collector delays a shutdown by at most this long. */
 const FLUSH_TIMEOUT_MS = 2_000;
@@ -36,11 +36,11 @@ function loggingFailures(exporter: SpanExporter, log: NodeLogger): SpanExporter 
 
 export function exportTraces(nodeId: string, protocol: keyof typeof EXPORTERS, log: NodeLogger): Tracing {
   // Not registered globally: the process may hold other nodes, or an application with its own provider.
-  const provider = new BasicTracerProvider({
+  const provider = new TracerProvider({
     resource: defaultResource()
       .merge(resourceFromAttributes({ 'service.name': 'quorate', 'service.instance.id': nodeId }))
       .merge(detectResources({ detectors: [envDetector] })),
-    spanProcessors: [new BatchSpanProcessor(loggingFailures(new EXPORTERS[protocol](), log))],
+    spanProcessors: [new BatchSpanProcessor({ exporter: loggingFailures(new EXPORTERS[protocol](), log) })],
   });
   log.info({ protocol }, 'exporting traces');
   return {

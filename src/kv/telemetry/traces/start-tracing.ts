@@ -1,6 +1,6 @@
 /** Decides from the standard `OTEL_*` variables whether to export traces, and loads the SDK only in that case. */
-import type { NodeLogger } from '../logger.js';
-import type { Tracing } from './otlp-export.js';
+import type { NodeLogger } from '../logger.ts';
+import type { Tracing } from './otlp-export.ts';
 
 /** The specification treats an empty variable as unset, and enumerations as case-insensitive. */
 const variable = (name: string): string | undefined => process.env[`OTEL_${name}`]?.trim().toLowerCase() || undefined;
@@ -15,6 +15,6 @@ export async function startTracing(nodeId: string, log: NodeLogger): Promise<Tra
     log.warn({ exporter, protocol }, 'tracing is off: use the otlp exporter with http/protobuf or http/json');
     return undefined;
   }
-  const { exportTraces } = await import('./otlp-export.js');
+  const { exportTraces } = await import('./otlp-export.ts');
   return exportTraces(nodeId, protocol, log);
 }

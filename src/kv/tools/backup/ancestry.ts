@@ -1,8 +1,8 @@
 /** Tells whether a backup belongs to a cluster's own past. See "Ancestry" in docs/design/backup.md. */
-import type { QuorateClient } from '../../client/index.js';
-import type { Restorable } from './archive/backup-reader.js';
-import { parseName, readPoint } from './points/point-file.js';
-import type { RestorePoints } from './points/restore-points.js';
+import type { QuorateClient } from '../../client/index.ts';
+import type { Restorable } from './archive/backup-reader.ts';
+import { parseName, readPoint } from './points/point-file.ts';
+import type { RestorePoints } from './points/restore-points.ts';
 
 /**
  * True if the cluster is known to descend, through one or more restores, from the cluster of the backup.

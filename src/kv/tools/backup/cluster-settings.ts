@@ -4,10 +4,10 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import type * as z from 'zod';
-import { balanceRoutes } from '../../api/admin/balance.js';
-import { BALANCE_PREFIX, type SettingsSnapshot, settingsRoutes, settingValues } from '../../api/admin/settings.js';
-import { hasCode } from '../../client/errors.js';
-import type { CallOptions, QuorateClient } from '../../client/index.js';
+import { balanceRoutes } from '../../api/admin/balance.ts';
+import { BALANCE_PREFIX, type SettingsSnapshot, settingsRoutes, settingValues } from '../../api/admin/settings.ts';
+import { hasCode } from '../../client/errors.ts';
+import type { CallOptions, QuorateClient } from '../../client/index.ts';
 
 export interface SettingChange {
   readonly name: string;

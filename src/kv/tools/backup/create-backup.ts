@@ -1,14 +1,14 @@
 /** Takes a backup through the admin API: starts a cut, copies its pages, and starts over if a view is lost. */
-import { parseSlots } from '../../../shardctrl/model/slot-ranges.js';
-import { decodeFrame } from '../../api/format/page-frame.js';
-import type { BackupCut } from '../../api/index.js';
-import { childController, ignore, sleep } from '../../client/abort.js';
-import { QuorateError } from '../../client/errors.js';
-import type { QuorateClient } from '../../client/index.js';
-import type { ClientClock } from '../../client/system-ports.js';
-import type { BackupWriter } from './archive/backup-writer.js';
-import type { Manifest } from './archive/manifest.js';
-import { BackupError } from './archive/target.js';
+import { parseSlots } from '../../../shardctrl/model/slot-ranges.ts';
+import { decodeFrame } from '../../api/format/page-frame.ts';
+import type { BackupCut } from '../../api/index.ts';
+import { childController, ignore, sleep } from '../../client/abort.ts';
+import { QuorateError } from '../../client/errors.ts';
+import type { QuorateClient } from '../../client/index.ts';
+import type { ClientClock } from '../../client/system-ports.ts';
+import type { BackupWriter } from './archive/backup-writer.ts';
+import type { Manifest } from './archive/manifest.ts';
+import { BackupError } from './archive/target.ts';
 
 const MAX_RESTARTS = 3;
 /** Bounds memory: each shard in progress takes a page and the writer's buffers. */

@@ -3,14 +3,14 @@
  * a right. See "Authority" in docs/design/backup.md.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { type AccessSnapshot, MAX_GRANTS } from '../../api/admin/roles-and-tokens.js';
-import { tokenView } from '../../api/auth/token-view.js';
-import type { AccessChanges, TokenView } from '../../api/index.js';
-import { BackupReader, type ProgressListener } from './archive/backup-reader.js';
-import { BackupError, folderOf, readAhead, StorageError } from './archive/target.js';
-import type { Chain, Entry } from './points/catalog.js';
-import { readPoint, type StoredPoint } from './points/point-file.js';
-import type { RestorePoints } from './points/restore-points.js';
+import { type AccessSnapshot, MAX_GRANTS } from '../../api/admin/roles-and-tokens.ts';
+import { tokenView } from '../../api/auth/token-view.ts';
+import type { AccessChanges, TokenView } from '../../api/index.ts';
+import { BackupReader, type ProgressListener } from './archive/backup-reader.ts';
+import { BackupError, folderOf, readAhead, StorageError } from './archive/target.ts';
+import type { Chain, Entry } from './points/catalog.ts';
+import { readPoint, type StoredPoint } from './points/point-file.ts';
+import type { RestorePoints } from './points/restore-points.ts';
 
 type Role = AccessSnapshot['roles'][number];
 type Grant = Role['grants'][number];

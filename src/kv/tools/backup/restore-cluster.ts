@@ -1,18 +1,18 @@
 /** The client's side of a restore into an empty cluster. */
 
-import { MAX_ANCESTORS } from '../../api/admin/restore.js';
-import { joinRecords } from '../../api/format/backup-page.js';
-import { keyOfPageRecord, rowOfPageRecord } from '../../api/format/page-codec.js';
-import { decodeRecord } from '../../api/format/record-codec.js';
-import type { AccessChanges, RestoreView } from '../../api/index.js';
-import type { QuorateClient } from '../../client/index.js';
-import { readClusterTime } from '../cluster-time.js';
-import { DestinationLimits } from '../destination-limits.js';
-import type { Restorable } from './archive/backup-reader.js';
-import { dependsOnLease } from './archive/leased-records.js';
-import { USERS_KEYS } from './archive/name-range.js';
-import { BackupError } from './archive/target.js';
-import { applySettings, type SettingChange } from './cluster-settings.js';
+import { MAX_ANCESTORS } from '../../api/admin/restore.ts';
+import { joinRecords } from '../../api/format/backup-page.ts';
+import { keyOfPageRecord, rowOfPageRecord } from '../../api/format/page-codec.ts';
+import { decodeRecord } from '../../api/format/record-codec.ts';
+import type { AccessChanges, RestoreView } from '../../api/index.ts';
+import type { QuorateClient } from '../../client/index.ts';
+import { readClusterTime } from '../cluster-time.ts';
+import { DestinationLimits } from '../destination-limits.ts';
+import type { Restorable } from './archive/backup-reader.ts';
+import { dependsOnLease } from './archive/leased-records.ts';
+import { USERS_KEYS } from './archive/name-range.ts';
+import { BackupError } from './archive/target.ts';
+import { applySettings, type SettingChange } from './cluster-settings.ts';
 
 const PAGE_BYTES = 512 * 1024;
 /** A node checks and applies a page without yielding, and that time depends on the number of records. */

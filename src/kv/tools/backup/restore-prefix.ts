@@ -4,19 +4,19 @@
  */
 
 import { createHash } from 'node:crypto';
-import { isMirrorKey } from '../../api/data/mirror-keys.js';
-import { keyOfPageRecord, nameOfPageRecord, rowOfPageRecord } from '../../api/format/page-codec.js';
-import { decodeRecord } from '../../api/format/record-codec.js';
-import { MAX_EXPIRES_AT_MS } from '../../api/limits/cluster-limits.js';
-import { quotedKey } from '../../api/text/key-json.js';
-import { OutcomeUnknown, QuorateError } from '../../client/errors.js';
-import type { ListedPage, QuorateClient } from '../../client/index.js';
-import { readClockOffset } from '../cluster-time.js';
-import { DestinationLimits } from '../destination-limits.js';
-import { BulkWriter, type Item, type Removal } from '../import/bulk-writer.js';
-import { rewindingWrites } from '../log-counters.js';
-import type { Restorable } from './archive/backup-reader.js';
-import { namesOf, type Selection } from './archive/name-range.js';
+import { isMirrorKey } from '../../api/data/mirror-keys.ts';
+import { keyOfPageRecord, nameOfPageRecord, rowOfPageRecord } from '../../api/format/page-codec.ts';
+import { decodeRecord } from '../../api/format/record-codec.ts';
+import { MAX_EXPIRES_AT_MS } from '../../api/limits/cluster-limits.ts';
+import { quotedKey } from '../../api/text/key-json.ts';
+import { OutcomeUnknown, QuorateError } from '../../client/errors.ts';
+import type { ListedPage, QuorateClient } from '../../client/index.ts';
+import { readClockOffset } from '../cluster-time.ts';
+import { DestinationLimits } from '../destination-limits.ts';
+import { BulkWriter, type Item, type Removal } from '../import/bulk-writer.ts';
+import { rewindingWrites } from '../log-counters.ts';
+import type { Restorable } from './archive/backup-reader.ts';
+import { namesOf, type Selection } from './archive/name-range.ts';
 
 /** The memory for live keys. A prefix with more is compared in several ranges. */
 const RANGE_BYTES = 64 * 1024 * 1024;

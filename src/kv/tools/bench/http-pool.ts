@@ -6,10 +6,10 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { buildConnector, Client, type Dispatcher, errors } from 'undici';
-import { Credentials } from '../../client/calls/credentials.js';
-import type { QuorateClientOptions } from '../../client/index.js';
-import { systemClock } from '../../client/system-ports.js';
-import { followTrust } from '../../client/transport/trust.js';
+import { Credentials } from '../../client/calls/credentials.ts';
+import type { QuorateClientOptions } from '../../client/index.ts';
+import { systemClock } from '../../client/system-ports.ts';
+import { followTrust } from '../../client/transport/trust.ts';
 
 export interface BenchRequest {
   readonly method: 'GET' | 'PUT' | 'POST';

@@ -6,7 +6,7 @@
  * omission"). The due time follows from a request's number, so the backlog takes no memory.
  */
 import { createHistogram } from 'node:perf_hooks';
-import type { ClientClock, ClientTimer } from '../../client/index.js';
+import type { ClientClock, ClientTimer } from '../../client/index.ts';
 
 export interface Schedule {
   /** Requests per second, or 0 for full speed. */

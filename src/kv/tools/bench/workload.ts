@@ -1,9 +1,9 @@
 /** The keys of one run of `quorate bench`, and its random requests on them. */
-import { containsSlot, parseSlots } from '../../../shardctrl/model/slot-ranges.js';
-import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import type { ClientRandom, QuorateClient } from '../../client/index.js';
-import { BulkWriter } from '../import/bulk-writer.js';
-import type { HttpPool } from './http-pool.js';
+import { containsSlot, parseSlots } from '../../../shardctrl/model/slot-ranges.ts';
+import { slotOfKey } from '../../../shardctrl/model/slots.ts';
+import type { ClientRandom, QuorateClient } from '../../client/index.ts';
+import { BulkWriter } from '../import/bulk-writer.ts';
+import type { HttpPool } from './http-pool.ts';
 
 /** Relative weights of the kinds of request. At least one is positive. */
 export type Mix = Readonly<Record<'reads' | 'writes' | 'transfers', number>>;

@@ -1,7 +1,7 @@
 /** Stores a stream of keys as ordinary writes, with bounded memory. */
 
-import { MAX_DURATION_MS } from '../../api/limits/cluster-limits.js';
-import type { BatchOperation, QuorateClient } from '../../client/index.js';
+import { MAX_DURATION_MS } from '../../api/limits/cluster-limits.ts';
+import type { BatchOperation, QuorateClient } from '../../client/index.ts';
 
 /** A key with everything that can be carried to another cluster. Revisions and versions cannot. */
 export interface Item {

@@ -1,14 +1,14 @@
 /** Parses the inputs of `quorate import` as streams. Every error names its position in the input. */
 import { JSONParser } from '@streamparser/json';
 import * as z from 'zod';
-import { expiryTimeFault } from '../../api/data/expiry-time.js';
-import { keyFields, valueFields } from '../../api/data/ops.js';
-import { CONTENT_TYPE, MAX_EXPIRES_AT_MS, MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
-import { decodeText } from '../../api/text/base64.js';
-import { parseJsonText } from '../../api/text/json.js';
-import { decodeUtf8, decodeUtf8Stream } from '../../api/text/utf8.js';
-import type { Item } from './bulk-writer.js';
-import type { SkippedKeys } from './skipped-keys.js';
+import { expiryTimeFault } from '../../api/data/expiry-time.ts';
+import { keyFields, valueFields } from '../../api/data/ops.ts';
+import { CONTENT_TYPE, MAX_EXPIRES_AT_MS, MAX_KEY_BYTES } from '../../api/limits/cluster-limits.ts';
+import { decodeText } from '../../api/text/base64.ts';
+import { parseJsonText } from '../../api/text/json.ts';
+import { decodeUtf8, decodeUtf8Stream } from '../../api/text/utf8.ts';
+import type { Item } from './bulk-writer.ts';
+import type { SkippedKeys } from './skipped-keys.ts';
 
 export interface InputItem extends Item {
   /** Such as `line 7`. */

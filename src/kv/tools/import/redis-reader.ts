@@ -9,13 +9,13 @@ import {
   encodedItemBytes,
   encodeItems,
   hasPairs,
-} from '../../api/format/collection-codec.js';
-import { MAX_EXPIRES_AT_MS, MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
-import { databasePrefix, REDIS_DATABASES } from '../../api/redis/redis-keys.js';
-import type { InputItem } from './import-formats.js';
-import { accepted, type RedisCommand, type RedisConnection, type RedisReply } from './redis-connection.js';
-import type { SkippedKeys } from './skipped-keys.js';
-import { SourceClock } from './source-clock.js';
+} from '../../api/format/collection-codec.ts';
+import { MAX_EXPIRES_AT_MS, MAX_KEY_BYTES } from '../../api/limits/cluster-limits.ts';
+import { databasePrefix, REDIS_DATABASES } from '../../api/redis/redis-keys.ts';
+import type { InputItem } from './import-formats.ts';
+import { accepted, type RedisCommand, type RedisConnection, type RedisReply } from './redis-connection.ts';
+import type { SkippedKeys } from './skipped-keys.ts';
+import { SourceClock } from './source-clock.ts';
 
 export interface Destination {
   readonly valueBytes: number;

@@ -1,5 +1,5 @@
 /** Counts the keys that an import leaves out, by reason, and keeps the first few of each. */
-import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.ts';
 
 type KeyReason = 'lease' | 'unsupported_type' | 'value_too_large' | 'key_too_long' | 'field_expiry' | 'kept_changing';
 

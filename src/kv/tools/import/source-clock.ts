@@ -1,5 +1,5 @@
 /** Converts the time of a Redis server to that of the destination, so that a wrong clock on either changes no TTL. */
-import { accepted, type RedisCommand, type RedisConnection, type RedisReply } from './redis-connection.js';
+import { accepted, type RedisCommand, type RedisConnection, type RedisReply } from './redis-connection.ts';
 
 const TIME: RedisCommand = ['TIME'];
 /** The offset is measured again once the source's clock has moved this far, which includes being set. */

@@ -1,10 +1,10 @@
 /** The changes that a mirror applies in one transaction, and the form in which it stages them. */
 import { gunzipSync, gzipSync } from 'node:zlib';
-import { ByteReader } from '../../../raft/byte-reader.js';
-import { hasPrefix } from '../../api/data/key-range.js';
-import { ByteWriter } from '../../api/format/byte-writer.js';
-import { MAX_JSON_BODY_BYTES } from '../../api/limits/cluster-limits.js';
-import { quotedKey } from '../../api/text/key-json.js';
+import { ByteReader } from '../../../raft/byte-reader.ts';
+import { hasPrefix } from '../../api/data/key-range.ts';
+import { ByteWriter } from '../../api/format/byte-writer.ts';
+import { MAX_JSON_BODY_BYTES } from '../../api/limits/cluster-limits.ts';
+import { quotedKey } from '../../api/text/key-json.ts';
 
 /** The new state of a key. A null value deletes it. */
 export type Change =

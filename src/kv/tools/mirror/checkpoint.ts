@@ -1,7 +1,7 @@
 /** A mirror's progress, stored as a JSON value at the destination. */
 import * as z from 'zod';
-import { checkpointKey, mirroredPrefixOf } from '../../api/data/mirror-keys.js';
-import type { QuorateClient } from '../../client/index.js';
+import { checkpointKey, mirroredPrefixOf } from '../../api/data/mirror-keys.ts';
+import type { QuorateClient } from '../../client/index.ts';
 
 const progressSchema = z.object({
   /** The log indexes of the source's shards at the last point that has been applied. Null requests a full copy. */

@@ -1,11 +1,11 @@
 /** One step of a mirror's full copy: compares the next keys of both clusters. */
 
-import { prefixSuccessor } from '../../api/data/key-range.js';
-import { isMirrorKey } from '../../api/data/mirror-keys.js';
-import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
-import type { ListedKey, ListedPage, QuorateClient } from '../../client/index.js';
-import type { Change } from './change-set.js';
-import { fromSource } from './error-origin.js';
+import { prefixSuccessor } from '../../api/data/key-range.ts';
+import { isMirrorKey } from '../../api/data/mirror-keys.ts';
+import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.ts';
+import type { ListedKey, ListedPage, QuorateClient } from '../../client/index.ts';
+import type { Change } from './change-set.ts';
+import { fromSource } from './error-origin.ts';
 
 const PAGE_KEYS = 1_000;
 /** The two pages are read at different times, and expiries arrive as remaining durations. */

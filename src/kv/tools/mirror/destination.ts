@@ -2,12 +2,12 @@
  * Writes to a mirror's destination. Each transaction compares the checkpoint's revision, so a delayed request of a killed
  * or paused mirror has no effect. After any error, call `load()` before the next write. See docs/design/mirror.md.
  */
-import { checkpointKey, stagedKey } from '../../api/data/mirror-keys.js';
-import { MAX_EXPIRES_AT_MS, MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
-import { hasCode } from '../../client/errors.js';
-import { type QuorateClient, QuorateError } from '../../client/index.js';
-import { type Change, type ChangeSet, decodeSet, encodeSet } from './change-set.js';
-import { type Checkpoint, listCheckpoints, NEW_CHECKPOINT, type Progress, parseCheckpoint } from './checkpoint.js';
+import { checkpointKey, stagedKey } from '../../api/data/mirror-keys.ts';
+import { MAX_EXPIRES_AT_MS, MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.ts';
+import { hasCode } from '../../client/errors.ts';
+import { type QuorateClient, QuorateError } from '../../client/index.ts';
+import { type Change, type ChangeSet, decodeSet, encodeSet } from './change-set.ts';
+import { type Checkpoint, listCheckpoints, NEW_CHECKPOINT, type Progress, parseCheckpoint } from './checkpoint.ts';
 
 /** With the checkpoint, a transaction of this many keys has no limit on the size of the values that it replaces. */
 const NARROW_KEYS = MAX_NARROW_TXN_KEYS - 1;

@@ -3,22 +3,22 @@
  * source to the next, so that a promoted destination has whole transactions. See docs/design/mirror.md.
  */
 
-import { NEWEST_LEVEL } from '../../../shardctrl/model/feature-level.js';
-import { checkpointKey, isMirrorKey } from '../../api/data/mirror-keys.js';
-import type { BackupCut } from '../../api/index.js';
-import { cursorPrefixOf } from '../../api/watch/cursor-cluster.js';
-import { sleep } from '../../client/abort.js';
-import { hasCode, isTransient } from '../../client/errors.js';
-import type { ClientClock, QuorateClient, QuorateError } from '../../client/index.js';
-import { PinnedCut } from '../backup/create-backup.js';
-import { positionsAfter, shardGoneBack } from '../backup/points/changes.js';
-import { readClockOffset } from '../cluster-time.js';
-import { inSets } from './change-set.js';
-import { type MirrorStatus, statusOf } from './checkpoint.js';
-import { comparePage } from './compare-page.js';
-import { Destination } from './destination.js';
-import { fromSource, originOf } from './error-origin.js';
-import { pointChanges } from './point-changes.js';
+import { NEWEST_LEVEL } from '../../../shardctrl/model/feature-level.ts';
+import { checkpointKey, isMirrorKey } from '../../api/data/mirror-keys.ts';
+import type { BackupCut } from '../../api/index.ts';
+import { cursorPrefixOf } from '../../api/watch/cursor-cluster.ts';
+import { sleep } from '../../client/abort.ts';
+import { hasCode, isTransient } from '../../client/errors.ts';
+import type { ClientClock, QuorateClient, QuorateError } from '../../client/index.ts';
+import { PinnedCut } from '../backup/create-backup.ts';
+import { positionsAfter, shardGoneBack } from '../backup/points/changes.ts';
+import { readClockOffset } from '../cluster-time.ts';
+import { inSets } from './change-set.ts';
+import { type MirrorStatus, statusOf } from './checkpoint.ts';
+import { comparePage } from './compare-page.ts';
+import { Destination } from './destination.ts';
+import { fromSource, originOf } from './error-origin.ts';
+import { pointChanges } from './point-changes.ts';
 
 /** Each cut pauses the source's writes briefly, so a shorter interval would show in their latency. */
 const POINT_INTERVAL_MS = 2_000;

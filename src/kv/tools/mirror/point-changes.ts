@@ -1,19 +1,19 @@
 /** Turns the difference between two cuts of the source into the changes of a mirror. */
-import { crc32c } from '../../../crc.js';
-import { hasPrefix } from '../../api/data/key-range.js';
-import { isMirrorKey } from '../../api/data/mirror-keys.js';
-import { splitRecords } from '../../api/format/backup-page.js';
+import { crc32c } from 'node:zlib';
+import { hasPrefix } from '../../api/data/key-range.ts';
+import { isMirrorKey } from '../../api/data/mirror-keys.ts';
+import { splitRecords } from '../../api/format/backup-page.ts';
 import {
   decodePageRecord,
   keyOfPageRecord,
   nameOfPageRecord,
   revisionOfPageRecord,
-} from '../../api/format/page-codec.js';
-import { decodeRecord } from '../../api/format/record-codec.js';
-import type { PinnedCut } from '../backup/create-backup.js';
-import { changedRecords } from '../backup/points/changes.js';
-import type { Change } from './change-set.js';
-import { fromSource } from './error-origin.js';
+} from '../../api/format/page-codec.ts';
+import { decodeRecord } from '../../api/format/record-codec.ts';
+import type { PinnedCut } from '../backup/create-backup.ts';
+import { changedRecords } from '../backup/points/changes.ts';
+import type { Change } from './change-set.ts';
+import { fromSource } from './error-origin.ts';
 
 /** The memory for the revisions of a point's keys, and an estimate of what each takes besides its name. */
 const MAX_INDEX_BYTES = 128 * 1024 * 1024;

@@ -7,10 +7,10 @@
  * Without it, a partitioned replica would raise its term at every timeout, and depose a healthy leader on its return.
  */
 
-import type { CoreState } from '../core-state.js';
-import { voteResult } from '../membership/quorum.js';
-import { MessageType, type VoteRequest, type VoteResponse } from '../messages.js';
-import { type Index, index, NO_REPLICA, type ReplicaId, type Term, term } from '../types.js';
+import type { CoreState } from '../core-state.ts';
+import { voteResult } from '../membership/quorum.ts';
+import { MessageType, type VoteRequest, type VoteResponse } from '../messages.ts';
+import { type Index, index, NO_REPLICA, type ReplicaId, type Term, term } from '../types.ts';
 
 /** Only voters campaign. A received snapshot may change the configuration, so it must be durable first. */
 function mayCampaign(core: CoreState): boolean {

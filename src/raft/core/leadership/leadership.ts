@@ -1,10 +1,10 @@
 /** Leader-only state: member progress, ReadIndex rounds and leadership transfer. All times are in ticks. */
 
-import { RetainedRange } from '../log/retained-range.js';
-import { committedIndex, quorumHolds } from '../membership/quorum.js';
-import { ReadRounds } from '../reads/read-rounds.js';
-import { MemberProgress } from '../replication/progress.js';
-import { type ConfState, type CoreOptions, type Member, NO_REPLICA, type ReplicaId } from '../types.js';
+import { RetainedRange } from '../log/retained-range.ts';
+import { committedIndex, quorumHolds } from '../membership/quorum.ts';
+import { ReadRounds } from '../reads/read-rounds.ts';
+import { MemberProgress } from '../replication/progress.ts';
+import { type ConfState, type CoreOptions, type Member, NO_REPLICA, type ReplicaId } from '../types.ts';
 
 export class Leadership {
   readonly reads = new ReadRounds();

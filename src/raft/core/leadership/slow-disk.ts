@@ -7,10 +7,10 @@
  * allowed lag is twice the time that the quorum takes to commit, and at least an election timeout.
  */
 
-import type { CoreState } from '../core-state.js';
-import { MessageType } from '../messages.js';
-import { NO_REPLICA } from '../types.js';
-import type { Leadership } from './leadership.js';
+import type { CoreState } from '../core-state.ts';
+import { MessageType } from '../messages.ts';
+import { NO_REPLICA } from '../types.ts';
+import type { Leadership } from './leadership.ts';
 
 /** Called on every tick. Returns true if the leader stepped down. */
 export function checkSlowDisk(core: CoreState, lead: Leadership): boolean {

@@ -4,10 +4,10 @@
  * late.
  */
 
-import type { CoreState } from '../core-state.js';
-import { MessageType } from '../messages.js';
-import { NO_REPLICA, type ReplicaId, type TransferResult } from '../types.js';
-import type { Leadership } from './leadership.js';
+import type { CoreState } from '../core-state.ts';
+import { MessageType } from '../messages.ts';
+import { NO_REPLICA, type ReplicaId, type TransferResult } from '../types.ts';
+import type { Leadership } from './leadership.ts';
 
 export function transferLeader(core: CoreState, to: ReplicaId): TransferResult {
   const lead = core.leading;

@@ -6,9 +6,9 @@
  * `base` is the compaction point; only the term of that entry is kept. `stable` is the last durable index. The `handed`
  * cursors track what has been returned in a Ready. Truncation can move `stable` and `handedToWrite` back.
  */
-import { LostEntriesError } from '../errors.js';
-import { type Entry, EntryKind, type Index, NO_ENTRIES, type SnapshotMeta, type Term } from '../types.js';
-import { CHUNK_ENTRIES, PackedEntries } from './packed-entries.js';
+import { LostEntriesError } from '../errors.ts';
+import { type Entry, EntryKind, type Index, NO_ENTRIES, type SnapshotMeta, type Term } from '../types.ts';
+import { CHUNK_ENTRIES, PackedEntries } from './packed-entries.ts';
 
 /** Estimated cost of an entry beyond its payload, so that empty entries count against limits. */
 export const ENTRY_OVERHEAD_BYTES = 32;

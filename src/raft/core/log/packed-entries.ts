@@ -2,7 +2,7 @@
  * Stores the applied part of a log in columns. As objects, entries cost 160 bytes of heap each and outlive the young
  * generation, although only a lagging follower reads them again. Payloads are not copied.
  */
-import { type Entry, type EntryKind, index, term } from '../types.js';
+import { type Entry, type EntryKind, index, term } from '../types.ts';
 
 export const CHUNK_ENTRIES = 64;
 const FIELDS = 4;

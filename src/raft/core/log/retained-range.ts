@@ -3,8 +3,8 @@
  * Append names the term of the entry before it.
  */
 
-import type { Term } from '../types.js';
-import type { LogView } from './log-view.js';
+import type { Term } from '../types.ts';
+import type { LogView } from './log-view.ts';
 
 export class RetainedRange {
   /** Where each term begins, ascending. The first run begins at `base`. */

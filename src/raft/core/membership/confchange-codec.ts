@@ -4,7 +4,7 @@
  *   change := version:u8(1) transition:u8 count:u16 step*
  *   step   := op:u8 id:u64 [length:u16 node:utf8]        `remove` has no node
  */
-import type { ConfChange, ConfChangeStep } from '../types.js';
+import type { ConfChange, ConfChangeStep } from '../types.ts';
 
 const VERSION = 1;
 const TRANSITIONS: readonly ConfChange['transition'][] = ['auto', 'joint_implicit', 'joint_explicit'];

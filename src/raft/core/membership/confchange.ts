@@ -3,7 +3,7 @@
  * added or removed, every old majority shares a voter with every new one (section 4.1). That is not true of larger
  * changes, which therefore pass through a joint configuration (section 4.3, and quorum.ts).
  */
-import type { ConfChange, ConfChangeStep, ConfState, Member, ReplicaId } from '../types.js';
+import type { ConfChange, ConfChangeStep, ConfState, Member, ReplicaId } from '../types.ts';
 
 type ConfResult = { readonly ok: true; readonly conf: ConfState } | { readonly ok: false; readonly detail: string };
 

@@ -16,11 +16,11 @@
  * and the configuration is "settled". Removed replicas must not be deleted before that.
  */
 
-import { type CoreState, NO_DATA } from '../core-state.js';
-import type { Leadership } from '../leadership/leadership.js';
-import { MessageType } from '../messages.js';
-import { finishRound } from '../reads/reads.js';
-import { maybeCommit } from '../replication/replication.js';
+import { type CoreState, NO_DATA } from '../core-state.ts';
+import type { Leadership } from '../leadership/leadership.ts';
+import { MessageType } from '../messages.ts';
+import { finishRound } from '../reads/reads.ts';
+import { maybeCommit } from '../replication/replication.ts';
 import {
   type ConfChange,
   type ConfChangeResult,
@@ -30,9 +30,9 @@ import {
   type Member,
   NO_REPLICA,
   type ReplicaId,
-} from '../types.js';
-import { isJoint, nextConf } from './confchange.js';
-import { decodeConfChange, encodeConfChange } from './confchange-codec.js';
+} from '../types.ts';
+import { isJoint, nextConf } from './confchange.ts';
+import { decodeConfChange, encodeConfChange } from './confchange-codec.ts';
 
 const LEAVE: ConfChange = { steps: [], transition: 'auto' };
 

@@ -6,7 +6,7 @@
  * under the old configuration while D and E decide under the new. A joint quorum shares a voter with every majority of
  * either.
  */
-import type { Member, ReplicaId } from '../types.js';
+import type { Member, ReplicaId } from '../types.ts';
 
 type VoteResult = 'won' | 'lost' | 'pending';
 

@@ -3,7 +3,7 @@
  * a quorum of heartbeats. A request that arrives during a round waits for the next. The current round's index and
  * heartbeats are older than the request, so they could miss a write that was acknowledged in between.
  */
-import type { ReplicaId } from '../types.js';
+import type { ReplicaId } from '../types.ts';
 
 /** Bounds memory while the group has no quorum. */
 const MAX_WAITING = 65_536;

@@ -10,13 +10,13 @@
  * not replace that step with a lease (section 6.4.1), which would make linearizability depend on clocks.
  */
 
-import type { CoreState } from '../core-state.js';
-import type { Leadership } from '../leadership/leadership.js';
-import { MessageType, type ReadIndex, type ReadIndexResponse } from '../messages.js';
-import type { MemberProgress } from '../replication/progress.js';
-import { sendHeartbeatsToVoters } from '../replication/replication.js';
-import { index, NO_REPLICA, type ReplicaId } from '../types.js';
-import type { ReadBatch } from './read-rounds.js';
+import type { CoreState } from '../core-state.ts';
+import type { Leadership } from '../leadership/leadership.ts';
+import { MessageType, type ReadIndex, type ReadIndexResponse } from '../messages.ts';
+import type { MemberProgress } from '../replication/progress.ts';
+import { sendHeartbeatsToVoters } from '../replication/replication.ts';
+import { index, NO_REPLICA, type ReplicaId } from '../types.ts';
+import type { ReadBatch } from './read-rounds.ts';
 
 /** Queues a local read. Returns false if there is no leader or the queue is full. */
 export function requestRead(core: CoreState, context: number): boolean {

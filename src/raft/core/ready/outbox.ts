@@ -2,7 +2,7 @@
  * Collects messages for the next Ready. Vote requests, granted votes and acceptances state something that must survive
  * a crash, so they wait for a durable write (section 3.8). Other messages, including pre-votes, are sent at once.
  */
-import { isAcceptance, type Message } from '../messages.js';
+import { isAcceptance, type Message } from '../messages.ts';
 
 const NO_MESSAGES: readonly Message[] = Object.freeze([]);
 

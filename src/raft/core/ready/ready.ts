@@ -1,6 +1,6 @@
 /** The output of the core. */
-import type { Message } from '../messages.js';
-import type { Entry, HardState, ReadState, ReplicaId, SnapshotMeta } from '../types.js';
+import type { Message } from '../messages.ts';
+import type { Entry, HardState, ReadState, ReplicaId, SnapshotMeta } from '../types.ts';
 
 /**
  * Work for the driver, in this order:

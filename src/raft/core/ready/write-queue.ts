@@ -6,8 +6,8 @@
  * replaces it. If the first write marked index 5 as durable, the replica could apply the new entry before storing it,
  * or count it towards a commit as the next leader. Truncation therefore shrinks the range that pending writes cover.
  */
-import { isAcceptance, type Message } from '../messages.js';
-import type { Term } from '../types.js';
+import { isAcceptance, type Message } from '../messages.ts';
+import type { Term } from '../types.ts';
 
 interface PendingWrite {
   readonly seq: number;

@@ -4,9 +4,9 @@
  * data. The checks are ours: the dissertation assumes that such a member never returns under its old id (section 3.8).
  * They throw `DivergedError` before anything is acknowledged or overwritten.
  */
-import { DivergedError } from '../errors.js';
-import type { LogView } from '../log/log-view.js';
-import type { Entry } from '../types.js';
+import { DivergedError } from '../errors.ts';
+import type { LogView } from '../log/log-view.ts';
+import type { Entry } from '../types.ts';
 
 /** The checksum only has to tell two proposals apart, so large entries need not be read to their end. */
 const CHECKSUM_BYTES = 512;

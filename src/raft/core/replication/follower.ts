@@ -3,12 +3,12 @@
  * sent only after the entries are durable; rejections are sent immediately.
  */
 
-import type { CoreState } from '../core-state.js';
-import { LostEntriesError } from '../errors.js';
-import { isMember } from '../membership/confchange.js';
-import { type Append, type Heartbeat, type InstallSnapshot, MessageType } from '../messages.js';
-import { type Entry, index, term } from '../types.js';
-import { checkLeaderTerm, checkLeaderTermFrom, checkSameEntry, entryChecksum } from './divergence.js';
+import type { CoreState } from '../core-state.ts';
+import { LostEntriesError } from '../errors.ts';
+import { isMember } from '../membership/confchange.ts';
+import { type Append, type Heartbeat, type InstallSnapshot, MessageType } from '../messages.ts';
+import { type Entry, index, term } from '../types.ts';
+import { checkLeaderTerm, checkLeaderTermFrom, checkSameEntry, entryChecksum } from './divergence.ts';
 
 /** Checks that indexes are contiguous and that terms neither decrease nor exceed the leader's. */
 function wellFormed(append: Append): boolean {

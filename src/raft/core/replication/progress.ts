@@ -9,8 +9,8 @@
  * Invariant: match < next, and the entries strictly between them are in flight.
  */
 
-import { type Index, index, type Progress, type ReplicaId } from '../types.js';
-import { Inflights } from './inflights.js';
+import { type Index, index, type Progress, type ReplicaId } from '../types.ts';
+import { Inflights } from './inflights.ts';
 
 type ProgressState = 'probe' | 'replicate' | 'snapshot';
 

@@ -3,14 +3,14 @@
  * driver takes a Ready, so that proposals are batched (section 10.2.2).
  */
 
-import type { CoreState } from '../core-state.js';
-import { DivergedError } from '../errors.js';
-import type { Leadership } from '../leadership/leadership.js';
-import { entryBytes } from '../log/log-view.js';
-import { type AppendAcceptance, type AppendRejection, type HeartbeatResponse, MessageType } from '../messages.js';
-import { type Entry, index, NO_ENTRIES, type ReplicaId, type Term } from '../types.js';
-import { checksumAt } from './divergence.js';
-import type { MemberProgress } from './progress.js';
+import type { CoreState } from '../core-state.ts';
+import { DivergedError } from '../errors.ts';
+import type { Leadership } from '../leadership/leadership.ts';
+import { entryBytes } from '../log/log-view.ts';
+import { type AppendAcceptance, type AppendRejection, type HeartbeatResponse, MessageType } from '../messages.ts';
+import { type Entry, index, NO_ENTRIES, type ReplicaId, type Term } from '../types.ts';
+import { checksumAt } from './divergence.ts';
+import type { MemberProgress } from './progress.ts';
 
 /**
  * Advances the commit index to the highest entry that a quorum holds, but only if that entry is of the current term

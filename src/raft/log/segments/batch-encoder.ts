@@ -1,8 +1,8 @@
 /**
  * Encodes records into a batch, leaving space for its header. Double-buffered, so encoding continues during a write.
  */
-import type { Entry, HardState } from '../../core/index.js';
-import type { SnapshotRecord } from '../../ports.js';
+import type { Entry, HardState } from '../../core/index.ts';
+import type { SnapshotRecord } from '../../ports.ts';
 import {
   encodeSnapshotBody,
   encodeStateBody,
@@ -14,7 +14,7 @@ import {
   writeEntriesBody,
   writeHardStateBody,
   writePositionBody,
-} from './record-bodies.js';
+} from './record-bodies.ts';
 import {
   alignUp,
   BATCH_HEADER_BYTES,
@@ -22,7 +22,7 @@ import {
   RECORD_HEADER_BYTES,
   RecordType,
   writeRecordHeader,
-} from './record-codec.js';
+} from './record-codec.ts';
 
 const INITIAL_BYTES = 4 * 1024;
 const NO_BYTES = Buffer.alloc(0);

@@ -2,8 +2,8 @@
  * Holds writes that are blocked by a full disk. A batch that does not fit may contain a compaction or removal that
  * would free space, so batches are split by group and retried smallest first. Each group's records keep their order.
  */
-import type { GroupState, GroupTable } from './group-table.js';
-import { POSITION_BODY_BYTES, readPosition } from './record-bodies.js';
+import type { GroupState, GroupTable } from './group-table.ts';
+import { POSITION_BODY_BYTES, readPosition } from './record-bodies.ts';
 import {
   alignUp,
   BATCH_HEADER_BYTES,
@@ -12,7 +12,7 @@ import {
   type RecordView,
   recordBytes,
   recordsOf,
-} from './record-codec.js';
+} from './record-codec.ts';
 
 const COMPACTION_BATCH_BYTES = BATCH_HEADER_BYTES + RECORD_HEADER_BYTES + POSITION_BODY_BYTES;
 

@@ -9,8 +9,8 @@
  *     mark := crc:u32 groupCount:u32 salt:u64 segment:u32 offset:u32 group:u32{groupCount}
  *             crc: covers the rest; bytes after the last group are left from a longer mark
  */
-import { crc32c } from '../../../crc.js';
-import type { LogFile } from './log-files.js';
+import { crc32c } from 'node:zlib';
+import type { LogFile } from './log-files.ts';
 
 const HEADER_BYTES = 24;
 

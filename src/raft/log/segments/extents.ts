@@ -1,5 +1,5 @@
 /** Maps a group's live entries to records on disk, as a sorted list of non-overlapping index ranges. */
-import { countWhile } from '../../sorted-rows.js';
+import { countWhile } from '../../sorted-rows.ts';
 
 export interface Extent {
   readonly segment: number;

@@ -5,10 +5,10 @@
  * A hole is a corrupt region where records may have been lost. Per-group sequence numbers show which groups it
  * affected. An affected group is still intact if later records supersede everything it may have lost.
  */
-import { type HardState, index, NO_MEMBERS, type Term, term } from '../../core/index.js';
-import type { SnapshotRecord } from '../../ports.js';
-import { dropThrough, type Extent, placeExtent, truncateAfter } from './extents.js';
-import { type GroupDigest, NO_GROUPS, withGroup, withoutGroup } from './group-digest.js';
+import { type HardState, index, NO_MEMBERS, type Term, term } from '../../core/index.ts';
+import type { SnapshotRecord } from '../../ports.ts';
+import { dropThrough, type Extent, placeExtent, truncateAfter } from './extents.ts';
+import { type GroupDigest, NO_GROUPS, withGroup, withoutGroup } from './group-digest.ts';
 import {
   type GroupStateBody,
   type Position,
@@ -17,9 +17,9 @@ import {
   readPosition,
   readSnapshotBody,
   readStateBody,
-} from './record-bodies.js';
-import { RECORD_HEADER_BYTES, RecordType, type RecordView } from './record-codec.js';
-import { copyBodies } from './recovered-bodies.js';
+} from './record-bodies.ts';
+import { RECORD_HEADER_BYTES, RecordType, type RecordView } from './record-codec.ts';
+import { copyBodies } from './recovered-bodies.ts';
 
 const NO_HARD_STATE: HardState = { term: 0 as Term, vote: 0, commit: index(0) };
 const NO_SNAPSHOT: SnapshotRecord = { index: index(0), term: term(0), conf: NO_MEMBERS, engine: '' };

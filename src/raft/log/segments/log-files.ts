@@ -1,5 +1,5 @@
 /** The log's synchronous file interface, implemented by node-log-files.ts and by the simulated disk. */
-import { LogFullError } from './log-error.js';
+import { LogFullError } from './log-error.ts';
 
 export interface LogFile {
   sizeBytes(): number;
@@ -31,7 +31,7 @@ export interface LogFiles {
   freeBytes?(): number;
 }
 
-/** Linux's number for EDQUOT, which Node.js 20 has no code for. */
+/** Linux's number for EDQUOT, which Node.js has no code for. */
 const EDQUOT_ERRNO = -122;
 
 /** True for the only I/O errors that a node recovers from: no blocks, inodes or quota are left. */

@@ -1,8 +1,8 @@
 /** Encodes and decodes the bodies of log records. The format is documented in record-codec.ts. */
-import type { ConfState, Entry, EntryKind, HardState, Index, Term } from '../../core/index.js';
-import type { SnapshotRecord } from '../../ports.js';
-import { LogCorruptError } from './log-error.js';
-import { ENTRIES_PREFIX_BYTES, MAX_ENTRY_BYTES } from './record-codec.js';
+import type { ConfState, Entry, EntryKind, HardState, Index, Term } from '../../core/index.ts';
+import type { SnapshotRecord } from '../../ports.ts';
+import { LogCorruptError } from './log-error.ts';
+import { ENTRIES_PREFIX_BYTES, MAX_ENTRY_BYTES } from './record-codec.ts';
 
 const KIND_SHIFT = 28;
 

@@ -28,9 +28,9 @@
  * A segment's "preamble" is its headers plus two copies of every group's State, in batches with synced = 0. A sync
  * marker follows once the preamble is durable.
  */
-import { crc32c } from '../../../crc.js';
-import type { GroupDigest } from './group-digest.js';
-import { LogCorruptError, LogFormatError } from './log-error.js';
+import { crc32c } from 'node:zlib';
+import type { GroupDigest } from './group-digest.ts';
+import { LogCorruptError, LogFormatError } from './log-error.ts';
 
 const FORMAT_VERSION = 1;
 const SEGMENT_HEADER_COPY_BYTES = 512;

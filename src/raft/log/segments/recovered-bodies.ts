@@ -2,7 +2,7 @@
  * Copies recovered entries out of a segment's buffer into 1 MiB blocks. A buffer per record would cost more than the
  * record, and one buffer for all would stay in memory until its last entry is compacted.
  */
-import type { Extent } from './extents.js';
+import type { Extent } from './extents.ts';
 
 const BLOCK_BYTES = 1024 * 1024;
 

@@ -6,11 +6,11 @@
  * deleted. If its predecessor is gone, however, its preamble must have been durable. Recovery then fails if it is
  * unreadable, because an empty log would let groups be recreated without their votes and entries.
  */
-import type { EndMark } from './end-mark.js';
-import { missingGroup, sameDigest } from './group-digest.js';
-import { GroupTable } from './group-table.js';
-import { LogCorruptError } from './log-error.js';
-import type { LogFile, LogFiles } from './log-files.js';
+import type { EndMark } from './end-mark.ts';
+import { missingGroup, sameDigest } from './group-digest.ts';
+import { GroupTable } from './group-table.ts';
+import { LogCorruptError } from './log-error.ts';
+import type { LogFile, LogFiles } from './log-files.ts';
 import {
   decodeSegmentHeader,
   recordsOf,
@@ -18,9 +18,9 @@ import {
   type SegmentHeader,
   segmentName,
   segmentOfName,
-} from './record-codec.js';
-import { encodePreamble } from './segment-preamble.js';
-import { type ScannedBatch, type SegmentScan, scanSegment } from './segment-scan.js';
+} from './record-codec.ts';
+import { encodePreamble } from './segment-preamble.ts';
+import { type ScannedBatch, type SegmentScan, scanSegment } from './segment-scan.ts';
 
 export interface OpenSegment {
   readonly segment: number;

@@ -2,13 +2,13 @@
  * Locates compacted entries that a leader still has to send to a follower. Nothing about them is written to the log, so
  * recovery skips them like any compacted entry, and a restart needs no memory for them.
  */
-import type { GroupId } from '../../core/index.js';
-import { type Extent, findExtent } from './extents.js';
-import { LogCorruptError, LogFormatError } from './log-error.js';
-import { readEntriesRange } from './record-bodies.js';
-import { RecordType, recordIsIntact, recordsAcrossBatches } from './record-codec.js';
-import type { OpenSegment } from './recovery.js';
-import type { StoredRun } from './stored-group.js';
+import type { GroupId } from '../../core/index.ts';
+import { type Extent, findExtent } from './extents.ts';
+import { LogCorruptError, LogFormatError } from './log-error.ts';
+import { readEntriesRange } from './record-bodies.ts';
+import { RecordType, recordIsIntact, recordsAcrossBatches } from './record-codec.ts';
+import type { OpenSegment } from './recovery.ts';
+import type { StoredRun } from './stored-group.ts';
 
 /** Neighboring records share a span up to this size. An object per record could take as much memory as its entries. */
 const SPAN_BYTES = 128 * 1024;

@@ -1,12 +1,12 @@
 /** Copies live entries out of an old segment, so that idle groups do not prevent its deletion. */
-import type { Entry } from '../../core/index.js';
-import type { BatchEncoder } from './batch-encoder.js';
-import { findExtent } from './extents.js';
-import type { GroupTable } from './group-table.js';
-import { LogCorruptError } from './log-error.js';
-import { readEntries } from './record-bodies.js';
-import { RecordType, readRecord, recordIsIntact } from './record-codec.js';
-import type { OpenSegment } from './recovery.js';
+import type { Entry } from '../../core/index.ts';
+import type { BatchEncoder } from './batch-encoder.ts';
+import { findExtent } from './extents.ts';
+import type { GroupTable } from './group-table.ts';
+import { LogCorruptError } from './log-error.ts';
+import { readEntries } from './record-bodies.ts';
+import { RecordType, readRecord, recordIsIntact } from './record-codec.ts';
+import type { OpenSegment } from './recovery.ts';
 
 interface Job {
   readonly group: number;

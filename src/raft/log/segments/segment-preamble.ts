@@ -2,8 +2,8 @@
  * Encodes a segment's preamble: its header and two copies of every group's state. The preamble is synced before
  * anything else is written to the segment.
  */
-import { BatchEncoder } from './batch-encoder.js';
-import type { GroupTable } from './group-table.js';
+import { BatchEncoder } from './batch-encoder.ts';
+import type { GroupTable } from './group-table.ts';
 import {
   encodeSegmentHeader,
   finishRecord,
@@ -11,7 +11,7 @@ import {
   recordsOf,
   type SegmentHeader,
   sealBatch,
-} from './record-codec.js';
+} from './record-codec.ts';
 
 const PREAMBLE_BATCH_BYTES = 1024 * 1024;
 /**

@@ -5,7 +5,7 @@
  * each batch header records how far the segment had been synced. Invalid bytes below the highest such offset are
  * corruption. Invalid bytes above it are treated as an unacknowledged write and end the log.
  */
-import { crc32c } from '../../../crc.js';
+import { crc32c } from 'node:zlib';
 import {
   alignUp,
   BATCH_HEADER_BYTES,
@@ -13,7 +13,7 @@ import {
   readBatchHeader,
   type ScannedHeader,
   SEGMENT_HEADER_BYTES,
-} from './record-codec.js';
+} from './record-codec.ts';
 
 export interface ScannedBatch {
   readonly kind: 'batch';

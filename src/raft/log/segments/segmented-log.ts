@@ -5,13 +5,13 @@
  * Each segment starts with the state of every group, so deleting older segments never loses an idle group's vote.
  */
 
-import type { LogStats } from '../../ports.js';
-import { BatchEncoder } from './batch-encoder.js';
-import { BlockedWrites } from './blocked-writes.js';
-import { encodeEndMark, readEndMark } from './end-mark.js';
-import type { GroupTable, RecordPlace } from './group-table.js';
-import { LogFullError } from './log-error.js';
-import { isDiskFull, type LogFile, type LogFiles, writeZeros } from './log-files.js';
+import type { LogStats } from '../../ports.ts';
+import { BatchEncoder } from './batch-encoder.ts';
+import { BlockedWrites } from './blocked-writes.ts';
+import { encodeEndMark, readEndMark } from './end-mark.ts';
+import type { GroupTable, RecordPlace } from './group-table.ts';
+import { LogFullError } from './log-error.ts';
+import { isDiskFull, type LogFile, type LogFiles, writeZeros } from './log-files.ts';
 import {
   BATCH_HEADER_BYTES,
   finishRecord,
@@ -21,12 +21,12 @@ import {
   SEGMENT_HEADER_BYTES,
   sealBatch,
   segmentName,
-} from './record-codec.js';
-import { FIRST_SEGMENT, type OpenSegment, type Recovery, recover } from './recovery.js';
-import { RetainedEntries } from './retained-entries.js';
-import { SegmentCleaner } from './segment-cleaner.js';
-import { encodePreamble } from './segment-preamble.js';
-import { type StoredGroup, type StoredRun, takeStoredGroups } from './stored-group.js';
+} from './record-codec.ts';
+import { FIRST_SEGMENT, type OpenSegment, type Recovery, recover } from './recovery.ts';
+import { RetainedEntries } from './retained-entries.ts';
+import { SegmentCleaner } from './segment-cleaner.ts';
+import { encodePreamble } from './segment-preamble.ts';
+import { type StoredGroup, type StoredRun, takeStoredGroups } from './stored-group.ts';
 
 export interface SegmentedLogOptions {
   readonly segmentBytes: number;

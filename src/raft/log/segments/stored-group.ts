@@ -1,8 +1,8 @@
 /** A recovered group with its entries still encoded, so that the worker can transfer it without copying. */
-import { type Entry, type GroupId, index } from '../../core/index.js';
-import type { RecoveredGroup } from '../../ports.js';
-import type { GroupTable } from './group-table.js';
-import { type GroupStateBody, readEntries } from './record-bodies.js';
+import { type Entry, type GroupId, index } from '../../core/index.ts';
+import type { RecoveredGroup } from '../../ports.ts';
+import type { GroupTable } from './group-table.ts';
+import { type GroupStateBody, readEntries } from './record-bodies.ts';
 
 export interface StoredGroup extends GroupStateBody {
   readonly group: GroupId;

@@ -6,9 +6,9 @@
  *
  * A view request seals the open batch. The engine snapshot is taken after that batch is written and before the next.
  */
-import { crc32c } from '../../../crc.js';
-import { compareBytes } from '../../byte-reader.js';
-import type { ConfState, Index, Term } from '../../core/index.js';
+import { crc32c } from 'node:zlib';
+import { compareBytes } from '../../byte-reader.ts';
+import type { ConfState, Index, Term } from '../../core/index.ts';
 import type {
   EngineOp,
   EngineRange,
@@ -17,15 +17,15 @@ import type {
   PreloadedRange,
   StateEngine,
   ViewableRows,
-} from '../../ports.js';
-import { isLastPage, snapshotWith } from '../../sorted-rows.js';
-import { asError, ReplicaCorruptError } from '../context/corruption.js';
-import { RangeCache } from './range-cache.js';
-import { RangePreloads } from './range-preloads.js';
-import type { RowCache } from './row-cache.js';
-import { type HashedRow, RowMap } from './row-map.js';
-import { RowReader } from './row-reader.js';
-import type { TermHistory } from './term-history.js';
+} from '../../ports.ts';
+import { isLastPage, snapshotWith } from '../../sorted-rows.ts';
+import { asError, ReplicaCorruptError } from '../context/corruption.ts';
+import { RangeCache } from './range-cache.ts';
+import { RangePreloads } from './range-preloads.ts';
+import type { RowCache } from './row-cache.ts';
+import { type HashedRow, RowMap } from './row-map.ts';
+import { RowReader } from './row-reader.ts';
+import type { TermHistory } from './term-history.ts';
 
 /** Key of the row that holds `AppliedMeta`. The prefix 0x00 is reserved for the runtime. */
 export const META_KEY: Buffer = Buffer.from([0x00, 0x6d]);

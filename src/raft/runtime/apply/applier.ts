@@ -6,14 +6,14 @@
  * restart would apply an entry twice or skip it. Proposals complete at the end of their round, without waiting for the
  * engine: their entries are durable in the log, and are applied again if a crash loses the rows.
  */
-import { type Entry, EntryKind, index } from '../../core/index.js';
-import type { Fork, StateEngine } from '../../ports.js';
-import { asError } from '../context/corruption.js';
-import type { ReplicaContext } from '../context/replica-context.js';
-import { ApplyQueue } from './apply-queue.js';
-import type { OpenState } from './open-state.js';
-import type { PendingProposals } from './pending-proposals.js';
-import { type TermHistory, withEntry } from './term-history.js';
+import { type Entry, EntryKind, index } from '../../core/index.ts';
+import type { Fork, StateEngine } from '../../ports.ts';
+import { asError } from '../context/corruption.ts';
+import type { ReplicaContext } from '../context/replica-context.ts';
+import { ApplyQueue } from './apply-queue.ts';
+import type { OpenState } from './open-state.ts';
+import type { PendingProposals } from './pending-proposals.ts';
+import { type TermHistory, withEntry } from './term-history.ts';
 
 /** The most entries in one round. An expensive entry counts as several (see `StateMachine.weigh`). */
 const ROUND_ENTRIES = 1024;

@@ -1,5 +1,5 @@
 /** A FIFO queue of committed entries waiting to be applied. */
-import type { Entry } from '../../core/index.js';
+import type { Entry } from '../../core/index.ts';
 
 /** The array is trimmed when at least this many entries, and more than half, are consumed. */
 const TRIM_THRESHOLD = 4096;

@@ -1,5 +1,5 @@
 /** Gathers the rows requested during one turn into few `getMany` calls, and bounds the rows in flight. */
-import type { StateEngine } from '../../ports.js';
+import type { StateEngine } from '../../ports.ts';
 
 /** The engine reads the rows of one call serially, so a slow disk needs several calls at once. */
 const ROWS_PER_CALL = 32;

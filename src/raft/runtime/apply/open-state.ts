@@ -1,9 +1,9 @@
 /** Bundles a state engine with its write buffer and its state machine. */
-import type { GroupId } from '../../core/index.js';
-import type { StateEngine, StateMachine } from '../../ports.js';
-import type { ReplicaEnvironment } from '../context/environment.js';
-import { type AppliedMeta, AppliedState } from './applied-state.js';
-import type { RowCache } from './row-cache.js';
+import type { GroupId } from '../../core/index.ts';
+import type { StateEngine, StateMachine } from '../../ports.ts';
+import type { ReplicaEnvironment } from '../context/environment.ts';
+import { type AppliedMeta, AppliedState } from './applied-state.ts';
+import type { RowCache } from './row-cache.ts';
 
 export interface OpenState {
   readonly engineName: string;

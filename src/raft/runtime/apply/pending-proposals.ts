@@ -5,8 +5,8 @@
  * applied, since only one entry is ever committed at an index (section 3.6.3).
  */
 
-import type { Index, Term } from '../../core/index.js';
-import { RaftStats } from '../context/raft-stats.js';
+import type { Index, Term } from '../../core/index.ts';
+import { RaftStats } from '../context/raft-stats.ts';
 
 export interface ProposalWaiter {
   /** The entry was committed and applied locally, or screened out. `result` comes from the state machine. */

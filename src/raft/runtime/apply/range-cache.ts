@@ -7,9 +7,9 @@
  *
  *   row := key_length:u16 key value
  */
-import { compareBytes } from '../../byte-reader.js';
-import type { EngineRange, EngineRow } from '../../ports.js';
-import { isLastPage, nameOf } from '../../sorted-rows.js';
+import { compareBytes } from '../../byte-reader.ts';
+import type { EngineRange, EngineRow } from '../../ports.ts';
+import { isLastPage, nameOf } from '../../sorted-rows.ts';
 
 /** A write copies the whole block of its row, so blocks are small. Of a larger row, only the head is cached. */
 const BLOCK_BYTES = 8 * 1024;

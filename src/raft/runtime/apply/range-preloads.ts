@@ -2,8 +2,8 @@
  * Reads ranges ahead of the entries that need them. Loading each only when its entry is due would make the replica wait
  * for another thread once per entry.
  */
-import type { EngineRange, EngineRow, EngineSnapshot, PreloadedRange } from '../../ports.js';
-import { nameOf } from '../../sorted-rows.js';
+import type { EngineRange, EngineRow, EngineSnapshot, PreloadedRange } from '../../ports.ts';
+import { nameOf } from '../../sorted-rows.ts';
 
 /** Every write is compared with all preloaded ranges. Together, the two limits also bound their memory. */
 const MAX_RANGES = 512;

@@ -7,8 +7,8 @@
  *
  *   row := scope:i32 key_length:i32 value_length:i32 key value padding
  */
-import { crc32c } from '../../../crc.js';
-import { BlockPool } from './range-cache.js';
+import { crc32c } from 'node:zlib';
+import { BlockPool } from './range-cache.ts';
 
 const HEADER_BYTES = 12;
 /** The `value_length` of a row that is known not to exist. */

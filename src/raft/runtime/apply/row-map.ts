@@ -2,8 +2,8 @@
  * Finds rows by their binary keys. A `Map` would need each key as a string, which V8 then copies into its table of
  * internalised strings in the old generation. In a bulk write, that costs more than encoding the rows.
  */
-import { compareBytes } from '../../byte-reader.js';
-import { nameOf } from '../../sorted-rows.js';
+import { compareBytes } from '../../byte-reader.ts';
+import { nameOf } from '../../sorted-rows.ts';
 
 export interface HashedRow {
   readonly key: Uint8Array;

@@ -8,12 +8,12 @@
  * Log entries and queries load their rows through separate queues. Behind a flood of reads, the replica would otherwise
  * apply nothing for seconds, and count as lagging.
  */
-import { asBuffer } from '../../byte-reader.js';
-import type { EngineOp, RowLoader, RowPins, RowUser, StateEngine } from '../../ports.js';
-import { asError, EngineReadError, isCorruption } from '../context/corruption.js';
-import { type LoadListener, LoadQueue } from './load-queue.js';
-import { hashOf, type RowCache } from './row-cache.js';
-import { type HashedRow, RowMap } from './row-map.js';
+import { asBuffer } from '../../byte-reader.ts';
+import type { EngineOp, RowLoader, RowPins, RowUser, StateEngine } from '../../ports.ts';
+import { asError, EngineReadError, isCorruption } from '../context/corruption.ts';
+import { type LoadListener, LoadQueue } from './load-queue.ts';
+import { hashOf, type RowCache } from './row-cache.ts';
+import { type HashedRow, RowMap } from './row-map.ts';
 
 const MAX_PREFETCHED_ROWS = 8_192;
 /** Bounds the pinned values. Any others are read again when needed, by then from the operating system's cache. */

@@ -3,7 +3,7 @@
  * comparing any entries, and its sender has compacted them. The history in the snapshot lets the receiver check that
  * it continues the entries that the receiver has committed.
  */
-import { DivergedError, type Entry, EntryKind, entryChecksum } from '../../core/index.js';
+import { DivergedError, type Entry, EntryKind, entryChecksum } from '../../core/index.ts';
 
 /** A replica that has missed more leaders than this accepts a snapshot unchecked. */
 const MAX_TERMS = 32;

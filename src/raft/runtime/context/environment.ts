@@ -1,9 +1,9 @@
 /** The settings, ports and callbacks that a host provides to its replicas. */
 
-import type { GroupId, Message, NodeId } from '../../core/index.js';
-import type { Clock, Fork, LogStorage, Random, SnapshotThrottle, StateEngines, StateMachine } from '../../ports.js';
-import type { DiskMonitor } from '../disk-monitor.js';
-import type { RaftStats } from './raft-stats.js';
+import type { GroupId, Message, NodeId } from '../../core/index.ts';
+import type { Clock, Fork, LogStorage, Random, SnapshotThrottle, StateEngines, StateMachine } from '../../ports.ts';
+import type { DiskMonitor } from '../disk-monitor.ts';
+import type { RaftStats } from './raft-stats.ts';
 
 export interface RaftSettings {
   readonly heartbeatMs: number;

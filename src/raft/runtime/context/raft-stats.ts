@@ -1,5 +1,5 @@
 /** Counters and latencies of all replicas of a host since it opened. */
-import { DurationHistogram } from '../../duration-histogram.js';
+import { DurationHistogram } from '../../duration-histogram.ts';
 
 export class RaftStats {
   /** Per batch of proposals, from the append to the leader's log until the commit. */

@@ -1,7 +1,7 @@
 /** The dependencies shared by the components of one replica. */
-import type { GroupId, RaftCore, ReplicaId } from '../../core/index.js';
-import type { EventLevel, ReplicaEnvironment } from './environment.js';
-import type { ReplicaLifecycle } from './replica-lifecycle.js';
+import type { GroupId, RaftCore, ReplicaId } from '../../core/index.ts';
+import type { EventLevel, ReplicaEnvironment } from './environment.ts';
+import type { ReplicaLifecycle } from './replica-lifecycle.ts';
 
 export interface ReplicaContext {
   readonly environment: ReplicaEnvironment;

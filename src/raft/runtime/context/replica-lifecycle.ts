@@ -2,9 +2,9 @@
  * Tracks whether a replica is active. It becomes inactive on shutdown, on corruption (which affects only this replica)
  * or on an I/O error (which stops the node). It then sends and writes nothing, and all waiters are completed.
  */
-import { DivergedError } from '../../core/index.js';
-import { EngineReadError, isCorruption, UnsupportedFormatError } from './corruption.js';
-import type { EventSink } from './environment.js';
+import { DivergedError } from '../../core/index.ts';
+import { EngineReadError, isCorruption, UnsupportedFormatError } from './corruption.ts';
+import type { EventSink } from './environment.ts';
 
 interface LifecycleHooks {
   /** Stops writes to the engine. */

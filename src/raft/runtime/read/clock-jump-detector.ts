@@ -2,7 +2,7 @@
  * Detects jumps of the wall clock relative to the monotonic clock. Either the host was suspended, which stops the
  * monotonic clock, or the wall clock was set. The two cases are indistinguishable.
  */
-import type { Clock } from '../../ports.js';
+import type { Clock } from '../../ports.ts';
 
 /** Exceeds normal drift, provided that polls are at most a few seconds apart. */
 const JUMP_THRESHOLD_MS = 1_000;

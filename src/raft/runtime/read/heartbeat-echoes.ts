@@ -3,7 +3,7 @@
  * heartbeat response and the leader echoes the latest one. A heartbeat was therefore sent after its nonce was issued,
  * however long it was delayed.
  */
-import type { Random } from '../../ports.js';
+import type { Random } from '../../ports.ts';
 
 /** Number of nonces whose issue times are remembered. */
 const HISTORY = 1024;

@@ -2,9 +2,9 @@
  * Tracks a replica's last contact with its leader and the resulting bound on staleness (docs/design/raft.md, "Stale
  * reads"). Times come from `PauseDetector` and are lower bounds on when a message was sent.
  */
-import type { Index, RaftCore } from '../../core/index.js';
-import { Freshness } from './freshness.js';
-import type { PauseDetector } from './pause-detector.js';
+import type { Index, RaftCore } from '../../core/index.ts';
+import { Freshness } from './freshness.ts';
+import type { PauseDetector } from './pause-detector.ts';
 
 export class LeaderContact {
   readonly #core: RaftCore;

@@ -7,9 +7,9 @@
  * Times are monotonic time plus all detected clock jumps, because the monotonic clock stops during a suspend. Setting
  * the wall clock thus makes replicas look stale for a few heartbeats.
  */
-import type { Clock } from '../../ports.js';
-import { TICKS_PER_HEARTBEAT } from '../context/environment.js';
-import { ClockJumpDetector } from './clock-jump-detector.js';
+import type { Clock } from '../../ports.ts';
+import { TICKS_PER_HEARTBEAT } from '../context/environment.ts';
+import { ClockJumpDetector } from './clock-jump-detector.ts';
 
 /** Ticks of history. Longer than any reasonable election timeout. */
 const HISTORY = 256;

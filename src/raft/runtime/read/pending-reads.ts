@@ -3,8 +3,8 @@
  * served once its index is applied. A request is retried only when the core reports it lost; a timeout would discard
  * every response on a slow link.
  */
-import type { Index, ReadState } from '../../core/index.js';
-import type { ReadBudget } from './read-budget.js';
+import type { Index, ReadState } from '../../core/index.ts';
+import type { ReadBudget } from './read-budget.ts';
 
 export interface ReadWaiter {
   /**

@@ -1,6 +1,6 @@
 /** A promise for a linearizable read. Hot paths pass a `ReadWaiter` instead. */
-import type { Clock } from '../../ports.js';
-import type { ReadWaiter } from './pending-reads.js';
+import type { Clock } from '../../ports.ts';
+import type { ReadWaiter } from './pending-reads.ts';
 
 /** Resolves to true once the applied state can serve a linearizable read, or to false on rejection or timeout. */
 export function readBarrier(

@@ -1,5 +1,5 @@
 /** Limits the time that all replicas of a node spend serving reads in one turn. */
-import type { Clock } from '../../ports.js';
+import type { Clock } from '../../ports.ts';
 
 /** Without a limit, hundreds of 1 MiB reads would delay heartbeats long enough to trigger elections. */
 const TURN_MS = 20;

@@ -1,8 +1,8 @@
 /** Reads retained entries from disk and passes them to the core, for followers that are behind its log in memory. */
-import { entryBytes, type Progress, type ReplicaId } from '../../core/index.js';
-import { asError } from '../context/corruption.js';
-import type { ReplicaContext } from '../context/replica-context.js';
-import type { CatchUpTracker } from './catch-up-tracker.js';
+import { entryBytes, type Progress, type ReplicaId } from '../../core/index.ts';
+import { asError } from '../context/corruption.ts';
+import type { ReplicaContext } from '../context/replica-context.ts';
+import type { CatchUpTracker } from './catch-up-tracker.ts';
 
 /** The most that all followers served from a node's disk may have in flight together. */
 const WINDOW_BYTES = 4 * 1024 * 1024;

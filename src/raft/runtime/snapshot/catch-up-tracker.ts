@@ -5,8 +5,8 @@
  * meanwhile, it would need one snapshot after another. They are retained until it has caught up, has stopped, or is so
  * far behind that a new snapshot is cheaper. Writers are never slowed: the group has a majority without this follower.
  */
-import { type Index, index, type NodeId, type Progress, type RaftCore, type ReplicaId } from '../../core/index.js';
-import type { ReplicaContext } from '../context/replica-context.js';
+import { type Index, index, type NodeId, type Progress, type RaftCore, type ReplicaId } from '../../core/index.ts';
+import type { ReplicaContext } from '../context/replica-context.ts';
 
 /** A follower that has begun to catch up may be silent for this long, as during a restart or on a congested link. */
 const SILENT_MS = 15_000;

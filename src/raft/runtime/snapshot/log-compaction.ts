@@ -4,12 +4,12 @@
  * entries are no longer in the log. A leader retains on disk the entries that followers still need.
  */
 
-import { type Index, index, type RaftCore } from '../../core/index.js';
-import { isDiskFull } from '../../log/index.js';
-import type { Applier } from '../apply/applier.js';
-import { asError } from '../context/corruption.js';
-import type { ReplicaContext } from '../context/replica-context.js';
-import type { CatchUpTracker } from './catch-up-tracker.js';
+import { type Index, index, type RaftCore } from '../../core/index.ts';
+import { isDiskFull } from '../../log/index.ts';
+import type { Applier } from '../apply/applier.ts';
+import { asError } from '../context/corruption.ts';
+import type { ReplicaContext } from '../context/replica-context.ts';
+import type { CatchUpTracker } from './catch-up-tracker.ts';
 
 /** A leader lets its log grow to this multiple of the limit before it sends a follower's entries from disk. */
 const FOLLOWER_ALLOWANCE = 1.25;

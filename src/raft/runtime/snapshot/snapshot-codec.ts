@@ -11,8 +11,8 @@
  * empty frame only keeps the stream alive.
  */
 import { Packr } from 'msgpackr';
-import type { ConfState, GroupId, Index, ReplicaId, Term } from '../../core/index.js';
-import type { EngineRow, TransferError } from '../../ports.js';
+import type { ConfState, GroupId, Index, ReplicaId, Term } from '../../core/index.ts';
+import type { EngineRow, TransferError } from '../../ports.ts';
 
 const VERSION = 1;
 /** Maximum number of unacknowledged frames. */

@@ -7,18 +7,18 @@
  * acknowledgement only when that record is durable. A snapshot that is obsolete, or that arrives while another is
  * staged, is dropped.
  */
-import { type Message, MessageType, type NodeId, type Ready, type Term } from '../../core/index.js';
-import type { SnapshotRecord } from '../../ports.js';
-import { AppliedState } from '../apply/applied-state.js';
-import type { Applier } from '../apply/applier.js';
-import { createState, type OpenState } from '../apply/open-state.js';
-import type { PendingProposals } from '../apply/pending-proposals.js';
-import type { RowCache } from '../apply/row-cache.js';
-import { checkContinues } from '../apply/term-history.js';
-import { asError, UnsupportedFormatError } from '../context/corruption.js';
-import type { ReplicaContext } from '../context/replica-context.js';
-import type { SnapshotFrame } from './snapshot-codec.js';
-import { type BeginFrame, SnapshotReceiver, type StagedSnapshot } from './snapshot-receiver.js';
+import { type Message, MessageType, type NodeId, type Ready, type Term } from '../../core/index.ts';
+import type { SnapshotRecord } from '../../ports.ts';
+import { AppliedState } from '../apply/applied-state.ts';
+import type { Applier } from '../apply/applier.ts';
+import { createState, type OpenState } from '../apply/open-state.ts';
+import type { PendingProposals } from '../apply/pending-proposals.ts';
+import type { RowCache } from '../apply/row-cache.ts';
+import { checkContinues } from '../apply/term-history.ts';
+import { asError, UnsupportedFormatError } from '../context/corruption.ts';
+import type { ReplicaContext } from '../context/replica-context.ts';
+import type { SnapshotFrame } from './snapshot-codec.ts';
+import { type BeginFrame, SnapshotReceiver, type StagedSnapshot } from './snapshot-receiver.ts';
 
 /** Writes the log record that switches a replica to a received snapshot. */
 export interface SwitchWriter {
@@ -145,7 +145,7 @@ export class SnapshotInstaller {
     const incoming = this.#incoming;
     if (incoming === null || !incoming.offered || this.#parts.logWriter.switching) return;
     this.#incoming = null;
-    this.#inBackground(this.#drop(incoming.staged));
+    void this.#inBackground(this.#drop(incoming.staged));
   }
 
   /** Installs the staged snapshot, which `ready` must carry. */
@@ -167,7 +167,7 @@ export class SnapshotInstaller {
     const { applier, proposals } = this.#parts;
     const old = applier.switchTo(state);
     this.#incoming = null;
-    this.#inBackground(old.rows.close().then(() => environment.engines.remove(old.engineName)));
+    void this.#inBackground(old.rows.close().then(() => environment.engines.remove(old.engineName)));
     proposals.skippedTo(staged.meta.index);
     environment.stats.snapshots.installed++;
     event('info', `restored from a snapshot at index ${staged.meta.index}`);

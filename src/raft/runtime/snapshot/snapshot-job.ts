@@ -1,7 +1,7 @@
 /** Decides how an outgoing snapshot is throttled. */
-import type { RaftCore, ReplicaId } from '../../core/index.js';
-import type { ThrottledJob } from '../../ports.js';
-import type { ReplicaContext } from '../context/replica-context.js';
+import type { RaftCore, ReplicaId } from '../../core/index.ts';
+import type { ThrottledJob } from '../../ports.ts';
+import type { ReplicaContext } from '../context/replica-context.ts';
 
 /** A group with fewer voters cannot lose one. */
 const REDUNDANT_VOTERS = 3;

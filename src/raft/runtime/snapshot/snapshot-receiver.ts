@@ -2,11 +2,11 @@
  * Receives a snapshot stream into a new engine, and hands it to `SnapshotInstaller` once it is complete, verified and
  * flushed. Engine operations run serially. Out-of-order frames within the window are buffered.
  */
-import { crc32c } from '../../../crc.js';
-import type { NodeId, ReplicaId, SnapshotMeta, Term } from '../../core/index.js';
-import type { Clock, FileImport, StateEngine, StateEngines, Timer, Work } from '../../ports.js';
-import { AppliedState } from '../apply/applied-state.js';
-import { asError } from '../context/corruption.js';
+import { crc32c } from 'node:zlib';
+import type { NodeId, ReplicaId, SnapshotMeta, Term } from '../../core/index.ts';
+import type { Clock, FileImport, StateEngine, StateEngines, Timer, Work } from '../../ports.ts';
+import { AppliedState } from '../apply/applied-state.ts';
+import { asError } from '../context/corruption.ts';
 import {
   bytesOfRows,
   encodeSnapshotFrame,
@@ -16,7 +16,7 @@ import {
   type StreamFailure,
   unpackRows,
   WINDOW_FRAMES,
-} from './snapshot-codec.js';
+} from './snapshot-codec.ts';
 
 export type BeginFrame = SnapshotFrame & { kind: 'begin' };
 

@@ -6,10 +6,10 @@
  * `end` frame are resent; the latter lets the receiver report other gaps. A slow receiver is tolerated indefinitely;
  * only a silent one fails the stream.
  */
-import { crc32c } from '../../../crc.js';
-import type { ConfState, GroupId, Index, NodeId, ReplicaId, Term } from '../../core/index.js';
-import type { Clock, ThrottledJob, Timer } from '../../ports.js';
-import { asError } from '../context/corruption.js';
+import { crc32c } from 'node:zlib';
+import type { ConfState, GroupId, Index, NodeId, ReplicaId, Term } from '../../core/index.ts';
+import type { Clock, ThrottledJob, Timer } from '../../ports.ts';
+import { asError } from '../context/corruption.ts';
 import {
   encodeSnapshotFrame,
   type FrameHeader,
@@ -18,8 +18,8 @@ import {
   type SnapshotFrame,
   type StreamFailure,
   WINDOW_FRAMES,
-} from './snapshot-codec.js';
-import type { SnapshotPage, SnapshotSource } from './snapshot-source.js';
+} from './snapshot-codec.ts';
+import type { SnapshotPage, SnapshotSource } from './snapshot-source.ts';
 
 const RESEND_MS = 500;
 /** Must stay well below the receiver's idle timeout. */

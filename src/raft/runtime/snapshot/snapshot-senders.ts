@@ -1,15 +1,15 @@
 /** Manages a leader's outgoing snapshots: at most one per follower, with backoff between attempts. */
-import { type Index, isMember, type NodeId, type ReplicaId, type Term } from '../../core/index.js';
-import type { StateEngine } from '../../ports.js';
-import { type AppliedMeta, AppliedState, decodeMeta, META_KEY } from '../apply/applied-state.js';
-import type { Applier } from '../apply/applier.js';
-import { asError, isCorruption } from '../context/corruption.js';
-import type { ReplicaContext } from '../context/replica-context.js';
-import type { CatchUpTracker } from './catch-up-tracker.js';
-import { filesFailure, type SnapshotFrame, type StreamFailure } from './snapshot-codec.js';
-import { startSnapshotJob } from './snapshot-job.js';
-import { type SnapshotProgress, SnapshotSender } from './snapshot-sender.js';
-import { fileSource, rowSource, type SnapshotSource } from './snapshot-source.js';
+import { type Index, isMember, type NodeId, type ReplicaId, type Term } from '../../core/index.ts';
+import type { StateEngine } from '../../ports.ts';
+import { type AppliedMeta, AppliedState, decodeMeta, META_KEY } from '../apply/applied-state.ts';
+import type { Applier } from '../apply/applier.ts';
+import { asError, isCorruption } from '../context/corruption.ts';
+import type { ReplicaContext } from '../context/replica-context.ts';
+import type { CatchUpTracker } from './catch-up-tracker.ts';
+import { filesFailure, type SnapshotFrame, type StreamFailure } from './snapshot-codec.ts';
+import { startSnapshotJob } from './snapshot-job.ts';
+import { type SnapshotProgress, SnapshotSender } from './snapshot-sender.ts';
+import { fileSource, rowSource, type SnapshotSource } from './snapshot-source.ts';
 
 /** One attempt to send `engine` to the replica `to` on `node`. */
 interface Transfer {

@@ -1,8 +1,8 @@
 /** The two encodings of an outgoing snapshot: the engine's files, or its rows. See docs/design/raft.md, "Snapshots". */
-import type { EngineRow, EngineSnapshot, FileExport, StateMachine, Work } from '../../ports.js';
-import { isRuntimeRow, ROWS_END } from '../apply/applied-state.js';
-import { ReplicaCorruptError } from '../context/corruption.js';
-import { bytesOfRows, packRows } from './snapshot-codec.js';
+import type { EngineRow, EngineSnapshot, FileExport, StateMachine, Work } from '../../ports.ts';
+import { isRuntimeRow, ROWS_END } from '../apply/applied-state.ts';
+import { ReplicaCorruptError } from '../context/corruption.ts';
+import { bytesOfRows, packRows } from './snapshot-codec.ts';
 
 const PAGE: Work = { rows: 4096, bytes: 256 * 1024 };
 /** The cost of checking a row in a file, relative to reading, sending and writing it. */

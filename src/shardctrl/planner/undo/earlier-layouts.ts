@@ -1,9 +1,9 @@
 /** Derives the layouts from before the plans that ran below feature level 5, which saved none. */
 
-import { WEIGHT_DEFAULT } from '../../model/limits.js';
-import { type PlanId, type PlanState, shareByAfter } from '../../model/plan.js';
-import type { SavedLayout, SavedShard } from '../../model/saved-layout.js';
-import { NO_SLOTS, normalizeSlots, subtractSlots } from '../../model/slot-ranges.js';
+import { WEIGHT_DEFAULT } from '../../model/limits.ts';
+import { type PlanId, type PlanState, shareByAfter } from '../../model/plan.ts';
+import type { SavedLayout, SavedShard } from '../../model/saved-layout.ts';
+import { NO_SLOTS, normalizeSlots, subtractSlots } from '../../model/slot-ranges.ts';
 
 /** Goes back from the current layout, as far as the plans still have their moves. `plans` are all plans, oldest first. */
 export function* earlierLayouts(current: SavedLayout, plans: readonly PlanState[]): Generator<[PlanId, SavedLayout]> {

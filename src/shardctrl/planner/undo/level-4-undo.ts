@@ -3,13 +3,13 @@
  * must keep their effect, so this must not change.
  */
 
-import type { GroupId, NodeId } from '../../../raft/index.js';
-import { MAX_SHARDS, WEIGHT_DEFAULT } from '../../model/limits.js';
-import type { PlanState } from '../../model/plan.js';
-import { type ShardMap, type ShardWeight, shardName } from '../../model/shard-map.js';
-import { includesSlots, NO_SLOTS } from '../../model/slot-ranges.js';
-import type { LaterPlan } from '../receipt-audit.js';
-import { restoreReplicas, shardOf, type UndoSteps } from './undo-steps.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
+import { MAX_SHARDS, WEIGHT_DEFAULT } from '../../model/limits.ts';
+import type { PlanState } from '../../model/plan.ts';
+import { type ShardMap, type ShardWeight, shardName } from '../../model/shard-map.ts';
+import { includesSlots, NO_SLOTS } from '../../model/slot-ranges.ts';
+import type { LaterPlan } from '../receipt-audit.ts';
+import { restoreReplicas, shardOf, type UndoSteps } from './undo-steps.ts';
 
 /** Returns why the moves of the plan cannot be reversed, or null. */
 export function reversalObstacle(plan: PlanState, later: readonly LaterPlan[]): string | null {

@@ -1,12 +1,12 @@
 /** Finds the steps from the current shard map to a saved layout. */
 
-import type { GroupId, NodeId } from '../../../raft/index.js';
-import { MAX_SHARDS, WEIGHT_DEFAULT } from '../../model/limits.js';
-import { groupMoves, type SlotMove } from '../../model/plan.js';
-import type { SavedLayout, SavedShard } from '../../model/saved-layout.js';
-import { activeNodes, type ShardMap, type ShardWeight, shardName } from '../../model/shard-map.js';
-import { countSlots, eachSlot, SLOT_COUNT } from '../../model/slot-ranges.js';
-import { replicasWarning, restoreReplicas, type UndoSteps } from './undo-steps.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
+import { MAX_SHARDS, WEIGHT_DEFAULT } from '../../model/limits.ts';
+import { groupMoves, type SlotMove } from '../../model/plan.ts';
+import type { SavedLayout, SavedShard } from '../../model/saved-layout.ts';
+import { activeNodes, type ShardMap, type ShardWeight, shardName } from '../../model/shard-map.ts';
+import { countSlots, eachSlot, SLOT_COUNT } from '../../model/slot-ranges.ts';
+import { replicasWarning, restoreReplicas, type UndoSteps } from './undo-steps.ts';
 
 export interface UndoTarget {
   readonly layout: SavedLayout;

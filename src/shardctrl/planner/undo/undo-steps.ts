@@ -1,10 +1,10 @@
 /** What an undo has to change, before its new shards are placed. */
 
-import type { GroupId, NodeId } from '../../../raft/index.js';
-import type { ShardResize, SlotMove } from '../../model/plan.js';
-import type { ShardEntry, ShardMap, ShardWeight } from '../../model/shard-map.js';
-import type { ShareBy } from '../../model/slot-stats.js';
-import { planResizes } from '../resize-planner.js';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
+import type { ShardResize, SlotMove } from '../../model/plan.ts';
+import type { ShardEntry, ShardMap, ShardWeight } from '../../model/shard-map.ts';
+import type { ShareBy } from '../../model/slot-stats.ts';
+import { planResizes } from '../resize-planner.ts';
 
 export interface UndoSteps {
   readonly moves: readonly SlotMove[];

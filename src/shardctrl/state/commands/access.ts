@@ -11,11 +11,11 @@ import {
   tokenId,
   tokenSchema,
   usesBuiltInBackupRole,
-} from '../../model/access.js';
-import { LEVEL_2 } from '../../model/feature-level.js';
-import type { ControllerState } from '../controller-state.js';
-import { defineCommand, type EntryContext, field } from './define.js';
-import type { ControllerResult } from './result.js';
+} from '../../model/access.ts';
+import { LEVEL_2 } from '../../model/feature-level.ts';
+import type { ControllerState } from '../controller-state.ts';
+import { defineCommand, type EntryContext, field } from './define.ts';
+import type { ControllerResult } from './result.ts';
 
 const isBuiltInRole = ({ access, level }: ControllerState, name: string): boolean =>
   name === 'admin' || name === 'monitor' || (name === BACKUP_ROLE && level >= LEVEL_2 && !access.roles.has(name));

@@ -1,8 +1,8 @@
 /** The commands that record completed backups, their corruption, and the receipts of their targets. */
 import * as z from 'zod';
-import { FIRST_LEVEL, LEVEL_2, LEVEL_3 } from '../../model/feature-level.js';
-import type { LastBackup } from '../../model/last-backup.js';
-import { defineCommand, field } from './define.js';
+import { FIRST_LEVEL, LEVEL_2, LEVEL_3 } from '../../model/feature-level.ts';
+import type { LastBackup } from '../../model/last-backup.ts';
+import { defineCommand, field } from './define.ts';
 
 /** The Unix times of two leaders may differ by this much. */
 const CLOCK_ERROR_MS = 2_000;

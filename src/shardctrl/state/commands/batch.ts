@@ -4,8 +4,8 @@
  */
 
 import * as z from 'zod';
-import type { GroupId } from '../../../raft/index.js';
-import { WEIGHT_DEFAULT } from '../../model/limits.js';
+import type { GroupId } from '../../../raft/index.ts';
+import { WEIGHT_DEFAULT } from '../../model/limits.ts';
 import {
   addDigests,
   DRIVER_ENDED,
@@ -13,13 +13,13 @@ import {
   type PlanState,
   type SlotBatch,
   slotsToStart,
-} from '../../model/plan.js';
-import { groupOf, isFormed, shardName } from '../../model/shard-map.js';
-import { countSlots, equalSlots, includesSlots, type SlotRanges, unionSlots } from '../../model/slot-ranges.js';
-import { initialShard } from '../../planner/split-planner.js';
-import type { ControllerState } from '../controller-state.js';
-import { defineCommand, field } from './define.js';
-import type { ControllerResult } from './result.js';
+} from '../../model/plan.ts';
+import { groupOf, isFormed, shardName } from '../../model/shard-map.ts';
+import { countSlots, equalSlots, includesSlots, type SlotRanges, unionSlots } from '../../model/slot-ranges.ts';
+import { initialShard } from '../../planner/split-planner.ts';
+import type { ControllerState } from '../controller-state.ts';
+import { defineCommand, field } from './define.ts';
+import type { ControllerResult } from './result.ts';
 
 const ENDED: ControllerResult = { kind: 'nothing', detail: 'that batch has ended' };
 

@@ -1,8 +1,8 @@
 /** Commands that create the cluster, register nodes and change cluster-wide settings. */
 
 import * as z from 'zod';
-import { FIRST_LEVEL, LEVEL_2, LEVEL_5, targetLevel } from '../../model/feature-level.js';
-import { MAX_SHARDS } from '../../model/limits.js';
+import { FIRST_LEVEL, LEVEL_2, LEVEL_5, targetLevel } from '../../model/feature-level.ts';
+import { MAX_SHARDS } from '../../model/limits.ts';
 import {
   followsDefaultRebuild,
   MAX_HOLD_S,
@@ -10,7 +10,7 @@ import {
   MIN_LIMIT_PERCENT,
   MIN_REBUILD_AFTER_MS,
   MIN_VERIFY_EVERY_MS,
-} from '../../model/settings.js';
+} from '../../model/settings.ts';
 import {
   compareNodeIds,
   controllerMembers,
@@ -21,10 +21,10 @@ import {
   reusableId,
   type ShardMap,
   sameNode,
-} from '../../model/shard-map.js';
-import { SLOT_COUNT, type SlotRanges } from '../../model/slot-ranges.js';
-import { placeShards } from '../../planner/placement.js';
-import { defineCommand, field } from './define.js';
+} from '../../model/shard-map.ts';
+import { SLOT_COUNT, type SlotRanges } from '../../model/slot-ranges.ts';
+import { placeShards } from '../../planner/placement.ts';
+import { defineCommand, field } from './define.ts';
 
 const nodeSchema = z.object({
   id: field.name,

@@ -1,10 +1,10 @@
 /** `defineCommand` and the field schemas that several controller commands share. */
 
 import * as z from 'zod';
-import { FIRST_LEVEL } from '../../model/feature-level.js';
-import { isSlotRanges, type SlotRanges } from '../../model/slot-ranges.js';
-import type { ControllerState } from '../controller-state.js';
-import type { ControllerResult } from './result.js';
+import { FIRST_LEVEL } from '../../model/feature-level.ts';
+import { isSlotRanges, type SlotRanges } from '../../model/slot-ranges.ts';
+import type { ControllerState } from '../controller-state.ts';
+import type { ControllerResult } from './result.ts';
 
 /** The log entry being applied. */
 export interface EntryContext {

@@ -1,12 +1,12 @@
 /** Commands that change group members, choose preferred leaders, and drain and remove nodes. */
 
 import * as z from 'zod';
-import type { GroupId, NodeId, ReplicaId } from '../../../raft/index.js';
-import { checkDrain } from '../../model/drain-check.js';
-import { FIRST_LEVEL, LEVEL_2, LEVEL_4 } from '../../model/feature-level.js';
-import { MAX_REPLICAS, MIN_REPLICAS } from '../../model/limits.js';
-import { drainCause, type MemberChange } from '../../model/member-change.js';
-import { pendingResizes, type ShardResize } from '../../model/plan.js';
+import type { GroupId, NodeId, ReplicaId } from '../../../raft/index.ts';
+import { checkDrain } from '../../model/drain-check.ts';
+import { FIRST_LEVEL, LEVEL_2, LEVEL_4 } from '../../model/feature-level.ts';
+import { MAX_REPLICAS, MIN_REPLICAS } from '../../model/limits.ts';
+import { drainCause, type MemberChange } from '../../model/member-change.ts';
+import { pendingResizes, type ShardResize } from '../../model/plan.ts';
 import {
   CONTROLLER_GROUP,
   type GroupMembers,
@@ -23,12 +23,12 @@ import {
   reusableId,
   type ShardMap,
   type ShardMember,
-} from '../../model/shard-map.js';
-import { drainViewOf } from '../../planner/placement.js';
-import { hasSize } from '../../planner/resize-planner.js';
-import type { ControllerState } from '../controller-state.js';
-import { defineCommand, field } from './define.js';
-import type { ControllerResult } from './result.js';
+} from '../../model/shard-map.ts';
+import { drainViewOf } from '../../planner/placement.ts';
+import { hasSize } from '../../planner/resize-planner.ts';
+import type { ControllerState } from '../controller-state.ts';
+import { defineCommand, field } from './define.ts';
+import type { ControllerResult } from './result.ts';
 
 const ENDED: ControllerResult = { kind: 'nothing', detail: 'that membership change has ended' };
 const OUTDATED: ControllerResult = { kind: 'nothing', detail: 'the members changed concurrently; retry' };

@@ -1,13 +1,13 @@
 /** Commands that pause, resume, speed up, cancel, fail and finish the running plan. */
 
 import * as z from 'zod';
-import type { GroupId } from '../../../raft/index.js';
-import { FIRST_LEVEL, LEVEL_4, LEVEL_5 } from '../../model/feature-level.js';
-import { isMoved, MAX_WARNINGS, type PlanId, type PlanMove, type PlanState, pendingResizes } from '../../model/plan.js';
-import { isFormed, shardName } from '../../model/shard-map.js';
-import type { ControllerState } from '../controller-state.js';
-import { defineCommand, field } from './define.js';
-import type { ControllerResult } from './result.js';
+import type { GroupId } from '../../../raft/index.ts';
+import { FIRST_LEVEL, LEVEL_4, LEVEL_5 } from '../../model/feature-level.ts';
+import { isMoved, MAX_WARNINGS, type PlanId, type PlanMove, type PlanState, pendingResizes } from '../../model/plan.ts';
+import { isFormed, shardName } from '../../model/shard-map.ts';
+import type { ControllerState } from '../controller-state.ts';
+import { defineCommand, field } from './define.ts';
+import type { ControllerResult } from './result.ts';
 
 const NOT_RUNNING: ControllerResult = { kind: 'nothing', detail: 'the plan is not running' };
 

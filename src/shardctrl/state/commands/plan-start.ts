@@ -1,22 +1,22 @@
 /** Commands that start a plan. Only one plan runs at a time. */
 
 import * as z from 'zod';
-import { FIRST_LEVEL, LEVEL_4, LEVEL_5, targetLevel } from '../../model/feature-level.js';
-import { layoutChange } from '../../model/layout-tag.js';
-import { MAX_WEIGHT, MIN_WEIGHT } from '../../model/limits.js';
-import { isNoop, MAX_PAUSE_DEFAULT_MS, type PlanLimits, type PlanState, ZERO_DIGEST } from '../../model/plan.js';
-import { isRestoring } from '../../model/restore.js';
-import { AUTO_BALANCE_COOLDOWN_MS } from '../../model/settings.js';
-import type { ShardMap, ShardWeight } from '../../model/shard-map.js';
-import { countSlots, equalSlots, SLOT_COUNT } from '../../model/slot-ranges.js';
-import { SHARE_BY, SlotSizes, type SlotStatsSnapshot } from '../../model/slot-stats.js';
-import { checkSize } from '../../planner/oversized.js';
-import { type DraftResult, draftBalance, draftMove, draftReshard, type PlanDraft } from '../../planner/plan-draft.js';
-import { initialShard } from '../../planner/split-planner.js';
-import { draftUndo, undoCause, undoObstacle } from '../../planner/undo-planner.js';
-import type { ControllerState } from '../controller-state.js';
-import { defineCommand, field } from './define.js';
-import type { ControllerResult } from './result.js';
+import { FIRST_LEVEL, LEVEL_4, LEVEL_5, targetLevel } from '../../model/feature-level.ts';
+import { layoutChange } from '../../model/layout-tag.ts';
+import { MAX_WEIGHT, MIN_WEIGHT } from '../../model/limits.ts';
+import { isNoop, MAX_PAUSE_DEFAULT_MS, type PlanLimits, type PlanState, ZERO_DIGEST } from '../../model/plan.ts';
+import { isRestoring } from '../../model/restore.ts';
+import { AUTO_BALANCE_COOLDOWN_MS } from '../../model/settings.ts';
+import type { ShardMap, ShardWeight } from '../../model/shard-map.ts';
+import { countSlots, equalSlots, SLOT_COUNT } from '../../model/slot-ranges.ts';
+import { SHARE_BY, SlotSizes, type SlotStatsSnapshot } from '../../model/slot-stats.ts';
+import { checkSize } from '../../planner/oversized.ts';
+import { type DraftResult, draftBalance, draftMove, draftReshard, type PlanDraft } from '../../planner/plan-draft.ts';
+import { initialShard } from '../../planner/split-planner.ts';
+import { draftUndo, undoCause, undoObstacle } from '../../planner/undo-planner.ts';
+import type { ControllerState } from '../controller-state.ts';
+import { defineCommand, field } from './define.ts';
+import type { ControllerResult } from './result.ts';
 
 const nodeIds = z.array(field.name).max(1_024).readonly().default([]);
 

@@ -1,9 +1,9 @@
 /** The command that begins and ends the recovery from a lost majority. See docs/design/recovery.md. */
 
 import * as z from 'zod';
-import { shardMapSchema } from '../../model/map-schema.js';
-import type { ControllerState } from '../controller-state.js';
-import { defineCommand, field } from './define.js';
+import { shardMapSchema } from '../../model/map-schema.ts';
+import type { ControllerState } from '../controller-state.ts';
+import { defineCommand, field } from './define.ts';
 
 /** A multiple of `FULL_MAP_EVERY`, and far more epochs than a replica can have missed. */
 const EPOCH_GAP = 1_000_000;

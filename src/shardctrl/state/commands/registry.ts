@@ -4,22 +4,22 @@
  */
 
 import * as z from 'zod';
-import { isRecovering } from '../../model/shard-map.js';
-import type { ControllerState } from '../controller-state.js';
-import * as access from './access.js';
-import * as backup from './backup.js';
-import * as batch from './batch.js';
-import * as cluster from './cluster.js';
-import type { EntryContext } from './define.js';
-import * as members from './members.js';
-import * as planLifecycle from './plan-lifecycle.js';
-import * as planStart from './plan-start.js';
-import * as recovery from './recovery.js';
-import * as replacement from './replacement.js';
-import * as restore from './restore.js';
-import type { ControllerResult } from './result.js';
-import * as upgrade from './upgrade.js';
-import * as verification from './verification.js';
+import { isRecovering } from '../../model/shard-map.ts';
+import type { ControllerState } from '../controller-state.ts';
+import * as access from './access.ts';
+import * as backup from './backup.ts';
+import * as batch from './batch.ts';
+import * as cluster from './cluster.ts';
+import type { EntryContext } from './define.ts';
+import * as members from './members.ts';
+import * as planLifecycle from './plan-lifecycle.ts';
+import * as planStart from './plan-start.ts';
+import * as recovery from './recovery.ts';
+import * as replacement from './replacement.ts';
+import * as restore from './restore.ts';
+import type { ControllerResult } from './result.ts';
+import * as upgrade from './upgrade.ts';
+import * as verification from './verification.ts';
 
 const COMMANDS = Object.values({
   ...access,

@@ -1,7 +1,7 @@
 /** Commands that rebuild a replica on its own node and replace a node that has lost its disk. */
 
 import * as z from 'zod';
-import { MAX_REPLICAS } from '../../model/limits.js';
+import { MAX_REPLICAS } from '../../model/limits.ts';
 import {
   groupName,
   groupOf,
@@ -10,10 +10,10 @@ import {
   incarnationOf,
   isNewIncarnation,
   isReplacing,
-} from '../../model/shard-map.js';
-import { defineCommand, field } from './define.js';
-import { changeMembers } from './members.js';
-import type { ControllerResult } from './result.js';
+} from '../../model/shard-map.ts';
+import { defineCommand, field } from './define.ts';
+import { changeMembers } from './members.ts';
+import type { ControllerResult } from './result.ts';
 
 const nothing = (detail: string): ControllerResult => ({ kind: 'nothing', detail });
 

@@ -1,8 +1,8 @@
 /** Commands that begin a restore and change its phase. A restore and a plan exclude each other. */
-import { FIRST_LEVEL, LEVEL_4 } from '../../model/feature-level.js';
-import { REVISIONS_PER_MS } from '../../model/limits.js';
-import { isRestoring, type Restore, restoreSchema } from '../../model/restore.js';
-import { defineCommand, field } from './define.js';
+import { FIRST_LEVEL, LEVEL_4 } from '../../model/feature-level.ts';
+import { REVISIONS_PER_MS } from '../../model/limits.ts';
+import { isRestoring, type Restore, restoreSchema } from '../../model/restore.ts';
+import { defineCommand, field } from './define.ts';
 
 const NEXT_PHASES: Readonly<Record<Restore['phase'], readonly Restore['phase'][]>> = {
   closing: ['loading', 'aborting'],

@@ -1,9 +1,9 @@
 /** The results of applying a controller command. They are sent between nodes as they are. */
 
-import type { ImportOutcome } from '../../model/access.js';
-import type { PlanId } from '../../model/plan.js';
-import type { Restore } from '../../model/restore.js';
-import type { BalanceSettings } from '../../model/settings.js';
+import type { ImportOutcome } from '../../model/access.ts';
+import type { PlanId } from '../../model/plan.ts';
+import type { Restore } from '../../model/restore.ts';
+import type { BalanceSettings } from '../../model/settings.ts';
 
 export type ControllerResult =
   | { readonly kind: 'initialised'; readonly epoch: number }

@@ -1,9 +1,9 @@
 /** Commands that finalize an upgrade. See docs/design/upgrades.md. */
 
 import * as z from 'zod';
-import { LEVEL_5, targetLevel } from '../../model/feature-level.js';
-import { earlierLayouts } from '../../planner/undo/earlier-layouts.js';
-import { defineCommand, field } from './define.js';
+import { LEVEL_5, targetLevel } from '../../model/feature-level.ts';
+import { earlierLayouts } from '../../planner/undo/earlier-layouts.ts';
+import { defineCommand, field } from './define.ts';
 
 /** Instructs the shards to log a level. `incarnations` are the nodes that have made it their minimum level. */
 export const raiseLevel = defineCommand(

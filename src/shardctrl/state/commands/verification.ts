@@ -1,10 +1,10 @@
 /** The command that records the result of a shard's verification, whether scheduled or requested. */
 import * as z from 'zod';
-import { LEVEL_2 } from '../../model/feature-level.js';
-import { MAX_REPLICAS } from '../../model/limits.js';
-import { groupOf } from '../../model/shard-map.js';
-import { sameReplicas } from '../../model/verification.js';
-import { defineCommand, field } from './define.js';
+import { LEVEL_2 } from '../../model/feature-level.ts';
+import { MAX_REPLICAS } from '../../model/limits.ts';
+import { groupOf } from '../../model/shard-map.ts';
+import { sameReplicas } from '../../model/verification.ts';
+import { defineCommand, field } from './define.ts';
 
 export const recordVerification = defineCommand(
   'record_verification',

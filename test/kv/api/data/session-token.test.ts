@@ -1,6 +1,6 @@
 /** Merging session tokens. */
 import { expect, it } from 'vitest';
-import { mergeSessionTokens } from '../../../../src/kv/api/data/session-token.js';
+import { mergeSessionTokens } from '../../../../src/kv/api/data/session-token.ts';
 
 it('takes the highest epoch and the highest index of each shard', () => {
   expect(mergeSessionTokens('1.c.5.1-10.2-3.3-1', '1.c.0.1-z.2-4')).toBe('1.c.5.1-10.2-4.3-1');

@@ -1,5 +1,5 @@
 /** Pins the hash functions. Nodes on different builds compare digests, so the values must not change. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   addHash,
@@ -10,9 +10,9 @@ import {
   hashWords,
   subtractHash,
   subtractSum,
-} from '../../../../src/kv/api/format/digest.js';
-import { encodeIdempotency, hashIdempotency, idempotencyId } from '../../../../src/kv/api/format/idempotency-codec.js';
-import { encodeRecord, hashRecord } from '../../../../src/kv/api/format/record-codec.js';
+} from '../../../../src/kv/api/format/digest.ts';
+import { encodeIdempotency, hashIdempotency, idempotencyId } from '../../../../src/kv/api/format/idempotency-codec.ts';
+import { encodeRecord, hashRecord } from '../../../../src/kv/api/format/record-codec.ts';
 
 const bytes = (length: number): Buffer => Buffer.from(Array.from({ length }, (_, i) => (i * 37 + 11) & 0xff));
 const ofPair = (seed: number, a: Uint8Array, b: Uint8Array, from?: number, to?: number): string => {
@@ -80,8 +80,8 @@ describe('sums of hashes', () => {
   const numberOf = (sum: Uint32Array): bigint => BigInt(`0x${digestText(sum)}`);
   const MODULUS = 1n << 128n;
 
-  it('add and subtract modulo 2^128', () => {
-    fc.assert(
+  it('add and subtract modulo 2^128', async () => {
+    await fc.assert(
       fc.property(words, words, (one, other) => {
         const [a, b] = [Uint32Array.from(one), Uint32Array.from(other)];
         const expected = (numberOf(a) + numberOf(b)) % MODULUS;

@@ -1,6 +1,6 @@
 /** Checks the API's copies of the controller's limits. */
 import { expect, it } from 'vitest';
-import * as limits from '../../../../src/kv/api/limits/cluster-limits.js';
+import * as limits from '../../../../src/kv/api/limits/cluster-limits.ts';
 import {
   EPOCHS_KEPT,
   MAX_HOLD_S,
@@ -11,7 +11,7 @@ import {
   MIN_VERIFY_EVERY_MS,
   MIN_WEIGHT,
   SHARE_BY,
-} from '../../../../src/shardctrl/index.js';
+} from '../../../../src/shardctrl/index.ts';
 
 it('matches the limits that the controller enforces', () => {
   expect({ ...limits }).toMatchObject({

@@ -1,6 +1,6 @@
 /** Tests that messages name what the user typed. */
 import { expect, it } from 'vitest';
-import { withFlagNames } from '../../../../src/kv/cli/args/argv.js';
+import { withFlagNames } from '../../../../src/kv/cli/args/argv.ts';
 
 it.each([
   ['max_pause_ms: too big', '--max-rate 1 --max-pause=2h', '--max-pause (in ms): too big'],

@@ -3,9 +3,9 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import { PROGRAM } from '../../../e2e/support/program.js';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
-import { cleanEnvironment } from '../run-cli.js';
+import { PROGRAM } from '../../../e2e/support/program.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
+import { cleanEnvironment } from '../run-cli.ts';
 
 const [home, cwd] = [temporaryDirectory(afterAll), temporaryDirectory(afterAll)];
 const env = cleanEnvironment({ HOME: home, USERPROFILE: home });

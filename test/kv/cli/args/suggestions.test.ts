@@ -1,6 +1,6 @@
 /** Suggestions for unknown commands and flags. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { type FakeNode, fakeNode, json, runInProcess } from '../fake-node.js';
+import { type FakeNode, fakeNode, json, runInProcess } from '../fake-node.ts';
 
 let node: FakeNode;
 beforeAll(async () => {

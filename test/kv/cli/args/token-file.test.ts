@@ -2,8 +2,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import { connectionOptions } from '../../../../src/kv/cli/args/connection.js';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
+import { connectionOptions } from '../../../../src/kv/cli/args/connection.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
 
 const root = temporaryDirectory(afterAll);
 

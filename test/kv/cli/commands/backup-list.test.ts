@@ -2,11 +2,11 @@
 import { cpSync, mkdirSync, rmSync, symlinkSync, truncateSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, expect, test } from 'vitest';
-import { DirectoryTarget } from '../../../../src/kv/tools/backup/archive/directory-target.js';
-import { IS_WINDOWS, needsPosix } from '../../../support/platform.js';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
-import { keyRecords, writeBackup } from '../../tools/backup/sample-backup.js';
-import { runAgainst, runInProcess } from '../fake-node.js';
+import { DirectoryTarget } from '../../../../src/kv/tools/backup/archive/directory-target.ts';
+import { IS_WINDOWS, needsPosix } from '../../../support/platform.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
+import { keyRecords, writeBackup } from '../../tools/backup/sample-backup.ts';
+import { runAgainst, runInProcess } from '../fake-node.ts';
 
 const SECRET = 's'.repeat(32);
 let dir: string;

@@ -2,11 +2,11 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { DirectoryTarget } from '../../../../src/kv/tools/backup/archive/directory-target.js';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
-import { keyRecord } from '../../tools/backup/sample-backup.js';
-import { samplePoints } from '../../tools/backup/sample-points.js';
-import { runInProcess } from '../fake-node.js';
+import { DirectoryTarget } from '../../../../src/kv/tools/backup/archive/directory-target.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
+import { keyRecord } from '../../tools/backup/sample-backup.ts';
+import { samplePoints } from '../../tools/backup/sample-points.ts';
+import { runInProcess } from '../fake-node.ts';
 
 test('marks the points of a lost base in the table and in JSON', async () => {
   const directory = temporaryDirectory();

@@ -1,8 +1,8 @@
 /** `quorate balance`, `status --hot` and the imbalance line of `status`. */
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { json, problem, type RecordedRequest, runAgainst } from '../fake-node.js';
-import { CLUSTER } from './cluster-view.js';
+import { json, problem, type RecordedRequest, runAgainst } from '../fake-node.ts';
+import { CLUSTER } from './cluster-view.ts';
 
 const HOT = {
   half_life_s: 60,

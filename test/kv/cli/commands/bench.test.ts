@@ -1,6 +1,6 @@
 /** The errors of `quorate bench` that need no cluster. */
 import { expect, it } from 'vitest';
-import { runCli } from '../run-cli.js';
+import { runCli } from '../run-cli.ts';
 
 it.each([
   ['--mix scans=1', 2, '--mix: must be reads=N, writes=N or transfers=N, not "scans=1"'],

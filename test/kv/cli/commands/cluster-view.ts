@@ -1,5 +1,5 @@
 /** A sample cluster view with one node down and one shard without a leader. */
-import { findingOf } from '../../../../src/kv/api/admin/findings.js';
+import { findingOf } from '../../../../src/kv/api/admin/findings.ts';
 
 export const member = (id: string, role: string, applied: number | null, lag: number | null, state = 'ok') => ({
   node: id,

@@ -1,6 +1,6 @@
 /** `quorate events`. */
 import { expect, it } from 'vitest';
-import { json, runAgainst } from '../fake-node.js';
+import { json, runAgainst } from '../fake-node.ts';
 
 it('lists events oldest first, escapes them, and warns about missing nodes', async () => {
   const events = [

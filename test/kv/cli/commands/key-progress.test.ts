@@ -1,6 +1,6 @@
 /** The progress of long commands on many keys, without a terminal. */
 import { afterEach, expect, test, vi } from 'vitest';
-import { json, runAgainst } from '../fake-node.js';
+import { json, runAgainst } from '../fake-node.ts';
 
 afterEach(() => vi.useRealTimers());
 

@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import { afterEach, describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { PROGRAM } from '../../../e2e/support/program.js';
+import { PROGRAM } from '../../../e2e/support/program.ts';
 import {
   type FakeNode,
   type FakeReply,
@@ -11,8 +11,8 @@ import {
   problem,
   type RecordedRequest,
   runInProcess,
-} from '../fake-node.js';
-import { cleanEnvironment, runCli } from '../run-cli.js';
+} from '../fake-node.ts';
+import { cleanEnvironment, runCli } from '../run-cli.ts';
 
 let node: FakeNode | undefined;
 afterEach(() => node?.close());

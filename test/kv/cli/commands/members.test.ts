@@ -1,7 +1,7 @@
 /** `quorate nodes` and `quorate shards`. */
 import { describe, expect, test, vi } from 'vitest';
-import { fakeNode, json, problem, type RecordedRequest, runAgainst, runInProcess, summarize } from '../fake-node.js';
-import { CLUSTER, member } from './cluster-view.js';
+import { fakeNode, json, problem, type RecordedRequest, runAgainst, runInProcess, summarize } from '../fake-node.ts';
+import { CLUSTER, member } from './cluster-view.ts';
 
 const SINCE = '2026-11-20T10:00:00Z';
 const node = (id: string, state: string) => ({

@@ -1,8 +1,8 @@
 /** Plan options, previews and cancellation reports. */
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { json, problem, type RecordedRequest, runAgainst } from '../fake-node.js';
-import { CLUSTER } from './cluster-view.js';
+import { json, problem, type RecordedRequest, runAgainst } from '../fake-node.ts';
+import { CLUSTER } from './cluster-view.ts';
 
 const move = (id: string, phase: string, more: object = {}) => ({
   id,

@@ -1,7 +1,7 @@
 /** `quorate recover` while the nodes that are said to be lost may only be cut off from the survivor. */
 import { expect, onTestFinished, test } from 'vitest';
-import { type FakeReply, fakeNode, json, problem, runInProcess } from '../fake-node.js';
-import { CLUSTER, member } from './cluster-view.js';
+import { type FakeReply, fakeNode, json, problem, runInProcess } from '../fake-node.ts';
+import { CLUSTER, member } from './cluster-view.ts';
 
 const NOT_NEEDED = { state: 'not_needed', confirm: null, groups: [] };
 

@@ -1,7 +1,7 @@
 /** Starting, watching and controlling plans with `quorate reshard` and `quorate move`. */
 import { describe, expect, test } from 'vitest';
-import { json, problem, type RecordedRequest, runAgainst, runInProcess, summarize } from '../fake-node.js';
-import { CLUSTER } from './cluster-view.js';
+import { json, problem, type RecordedRequest, runAgainst, runInProcess, summarize } from '../fake-node.ts';
+import { CLUSTER } from './cluster-view.ts';
 
 describe('reshard', () => {
   const move = (id: string, phase: string, more: object = {}) => ({

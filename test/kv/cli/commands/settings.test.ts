@@ -1,6 +1,6 @@
 /** `quorate settings`. */
 import { describe, expect, test } from 'vitest';
-import { json, problem, runAgainst, summarize } from '../fake-node.js';
+import { json, problem, runAgainst, summarize } from '../fake-node.ts';
 
 const HEAD = ['SETTING', 'VALUE', 'DESCRIPTION'];
 const OFF = ['rebuild-after', 'off', 'replicas of a down node are not rebuilt automatically'];

@@ -1,10 +1,10 @@
 /** `quorate status` and `quorate map`. */
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { type FindingCode, findingOf } from '../../../../src/kv/api/admin/findings.js';
-import { json, problem, runAgainst } from '../fake-node.js';
-import { runCli } from '../run-cli.js';
-import { CLUSTER, member } from './cluster-view.js';
+import { type FindingCode, findingOf } from '../../../../src/kv/api/admin/findings.ts';
+import { json, problem, runAgainst } from '../fake-node.ts';
+import { runCli } from '../run-cli.ts';
+import { CLUSTER, member } from './cluster-view.ts';
 
 describe('status', () => {
   test('does not refer to itself when the node cannot report', async () => {

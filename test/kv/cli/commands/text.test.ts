@@ -3,9 +3,9 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
-import { type FakeReply, json, problem, runAgainst, runInProcess } from '../fake-node.js';
-import { runCli } from '../run-cli.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
+import { type FakeReply, json, problem, runAgainst, runInProcess } from '../fake-node.ts';
+import { runCli } from '../run-cli.ts';
 
 function fileWith(content: string | Buffer): string {
   const file = join(temporaryDirectory(), 'input');

@@ -2,8 +2,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
-import { json, runAgainst } from '../fake-node.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
+import { json, runAgainst } from '../fake-node.ts';
 
 test('replaces an existing token file only with --overwrite', async () => {
   const directory = temporaryDirectory();

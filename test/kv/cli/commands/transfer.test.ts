@@ -3,8 +3,8 @@ import { writeFileSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
-import { type FakeReply, json, problem, type RecordedRequest, runAgainst, runInProcess } from '../fake-node.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
+import { type FakeReply, json, problem, type RecordedRequest, runAgainst, runInProcess } from '../fake-node.ts';
 
 const VALUE_BYTES = 100;
 const CLUSTER_TIME_MS = Date.UTC(2040, 0);

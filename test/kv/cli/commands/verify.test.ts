@@ -6,8 +6,8 @@ import type {
   VerifyReplicaView,
   VerifyShardView,
   VerifyView,
-} from '../../../../src/kv/client/index.js';
-import { json, problem, runAgainst } from '../fake-node.js';
+} from '../../../../src/kv/client/index.ts';
+import { json, problem, runAgainst } from '../fake-node.ts';
 
 const replica = (node: string, more: Partial<VerifyReplicaView> = {}): VerifyReplicaView => ({
   node,

@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest';
 import { parse } from 'yaml';
-import { printWithLists, SpooledList } from '../../../../src/kv/cli/common/long-lists.js';
+import { printWithLists, SpooledList } from '../../../../src/kv/cli/common/long-lists.ts';
 
 it.each([
   ['json', 1_100, JSON.parse],

@@ -1,7 +1,7 @@
 /** Polling: completion, error handling and stall detection. */
 import { expect, test } from 'vitest';
-import { poll } from '../../../../src/kv/cli/common/poll.js';
-import { QuorateError } from '../../../../src/kv/client/index.js';
+import { poll } from '../../../../src/kv/cli/common/poll.ts';
+import { QuorateError } from '../../../../src/kv/client/index.ts';
 
 const unavailable = (retryable: boolean) =>
   new QuorateError({ code: 'no_leader', status: 503, detail: 'unavailable', retryable });

@@ -5,10 +5,10 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 import { afterAll, afterEach, beforeAll, beforeEach, expect } from 'vitest';
-import { freePortWith } from '../../../e2e/support/ports.js';
-import { Child } from '../../../support/child.js';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
-import { cleanEnvironment } from '../run-cli.js';
+import { freePortWith } from '../../../e2e/support/ports.ts';
+import { Child } from '../../../support/child.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
+import { cleanEnvironment } from '../run-cli.ts';
 
 const here = (name: string): string => fileURLToPath(new URL(name, import.meta.url));
 const HARNESS = join(tmpdir(), `quorate-dev-harness-${process.pid}.mjs`);
@@ -19,7 +19,7 @@ const started: Dev[] = [];
 
 /** Gives each test a new `data` path, and stops its processes afterwards. */
 export function useDevDirectory(): void {
-  // A bundle starts several times faster than the sources under tsx.
+  // A bundle starts several times faster than the sources.
   beforeAll(async () => {
     await build({
       entryPoints: [here('dev-harness.ts')],
@@ -27,8 +27,8 @@ export function useDevDirectory(): void {
       bundle: true,
       format: 'esm',
       platform: 'node',
-      // Loaded only with --secure, and depends on a native addon.
-      external: ['*/cert-directory.js'],
+      // Loaded only with --secure.
+      external: ['*/cert-directory.ts'],
       banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
     });
   });

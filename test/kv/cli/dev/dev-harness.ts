@@ -1,6 +1,6 @@
 /** Runs `quorate dev` with a different node program. Arguments: the options as JSON, then the node's command line. */
-import { describeError } from '../../../../src/kv/cli/common/errors.js';
-import { runDev } from '../../../../src/kv/cli/dev/run-dev.js';
+import { describeError } from '../../../../src/kv/cli/common/errors.ts';
+import { runDev } from '../../../../src/kv/cli/dev/run-dev.ts';
 
 const [flags, ...program] = process.argv.slice(2);
 try {

@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { createServer } from 'node:net';
 import { dirname, join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { alive, Dev, data, freePorts, inNode, pidsOf, until, useDevDirectory } from './dev-fixture.js';
+import { alive, Dev, data, freePorts, inNode, pidsOf, until, useDevDirectory } from './dev-fixture.ts';
 
 useDevDirectory();
 

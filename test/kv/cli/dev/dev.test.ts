@@ -2,9 +2,9 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { loadNodeConfig } from '../../../../src/kv/config/config.js';
-import { needsPosix } from '../../../support/platform.js';
-import { alive, Dev, data, freePorts, inNode, pidsOf, useDevDirectory } from './dev-fixture.js';
+import { loadNodeConfig } from '../../../../src/kv/config/config.ts';
+import { needsPosix } from '../../../support/platform.ts';
+import { alive, Dev, data, freePorts, inNode, pidsOf, useDevDirectory } from './dev-fixture.ts';
 
 useDevDirectory();
 

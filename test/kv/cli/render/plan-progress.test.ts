@@ -1,8 +1,8 @@
 /** Progress bars and log lines of a running plan. */
 import { Writable } from 'node:stream';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { planBars, planLog } from '../../../../src/kv/cli/render/plan-progress.js';
-import type { PlanMoveView, PlanView } from '../../../../src/kv/client/index.js';
+import { planBars, planLog } from '../../../../src/kv/cli/render/plan-progress.ts';
+import type { PlanMoveView, PlanView } from '../../../../src/kv/client/index.ts';
 
 /** An 80x24 terminal that records its output. */
 class Terminal extends Writable {

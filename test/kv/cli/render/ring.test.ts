@@ -1,10 +1,10 @@
 /** `quorate map --ring`. */
 import { stripVTControlCharacters } from 'node:util';
-import pc from 'picocolors';
 import { describe, expect, test } from 'vitest';
-import { slotRanges } from '../../../../src/kv/cli/render/format.js';
-import { cellOwners, renderRing } from '../../../../src/kv/cli/render/ring.js';
-import { json, runAgainst } from '../fake-node.js';
+import { COLORED, PLAIN } from '../../../../src/kv/cli/common/output.ts';
+import { slotRanges } from '../../../../src/kv/cli/render/format.ts';
+import { cellOwners, renderRing } from '../../../../src/kv/cli/render/ring.ts';
+import { json, runAgainst } from '../fake-node.ts';
 
 const map = (shards: readonly (readonly [slots: string, members: readonly string[]])[]) => ({
   cluster_id: 'c0ffee',
@@ -69,8 +69,8 @@ describe('map --ring', () => {
   });
 
   test('shows the same text with and without colors', async () => {
-    const coloured = await renderRing(pc.createColors(true), MAP, new Map([['s1', 'n2']]));
-    const plain = await renderRing(pc.createColors(false), MAP, new Map([['s1', 'n2']]));
+    const coloured = await renderRing(COLORED, MAP, new Map([['s1', 'n2']]));
+    const plain = await renderRing(PLAIN, MAP, new Map([['s1', 'n2']]));
     expect(coloured).not.toBe(plain);
     expect(stripVTControlCharacters(coloured)).toBe(plain);
   });
@@ -93,7 +93,7 @@ describe('slot bar', () => {
 
   test('reuses letters when there are many shards', async () => {
     const many = map(Array.from({ length: 64 }, (_, i) => [`${i * 256}-${i * 256 + 255}`, ['n1']] as const));
-    const [bar] = (await renderRing(pc.createColors(false), many, null)).split('\n').slice(2);
+    const [bar] = (await renderRing(PLAIN, many, null)).split('\n').slice(2);
     expect(bar).toMatch(/^[A-Za-z0-9]{64}$/);
     expect(bar?.endsWith('9AB')).toBe(true);
   });

@@ -1,7 +1,7 @@
 /** Rendering of large tables. */
 import { expect, test } from 'vitest';
-import { colorsFor } from '../../../../src/kv/cli/common/output.js';
-import { numeric, renderTable } from '../../../../src/kv/cli/render/table.js';
+import { colorsFor } from '../../../../src/kv/cli/common/output.ts';
+import { numeric, renderTable } from '../../../../src/kv/cli/render/table.ts';
 
 // Times out if rendering is quadratic.
 test('aligns 20,000 rows', async () => {

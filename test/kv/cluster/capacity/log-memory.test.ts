@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { logLimitBytes } from '../../../../src/kv/cluster/capacity/log-memory.js';
-import { World } from '../../../raft/runtime/world.js';
+import { logLimitBytes } from '../../../../src/kv/cluster/capacity/log-memory.ts';
+import { World } from '../../../raft/runtime/world.ts';
 
 const MIB = 1024 * 1024;
 const GROUPS = Array.from({ length: 12 }, (_, i) => i + 1);

@@ -1,7 +1,7 @@
 import { beforeEach, expect, it } from 'vitest';
-import { type HeldWrite, HeldWrites } from '../../../../src/kv/cluster/executor/held-writes.js';
-import { lockKey } from '../../../../src/kv/storage/store/index.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { type HeldWrite, HeldWrites } from '../../../../src/kv/cluster/executor/held-writes.ts';
+import { lockKey } from '../../../../src/kv/storage/store/index.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
 
 const [a, b] = [lockKey(Buffer.from('a')), lockKey(Buffer.from('b'))];
 

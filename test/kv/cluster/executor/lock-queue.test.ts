@@ -1,9 +1,9 @@
 import { beforeEach, expect, it } from 'vitest';
-import { LOCK_WAIT_MS, LockQueue } from '../../../../src/kv/cluster/executor/lock-queue.js';
-import { lockKey, lockRange } from '../../../../src/kv/storage/store/index.js';
-import { TxnTable } from '../../../../src/kv/storage/store/state/txn-table.js';
-import { ALL_SLOTS } from '../../../../src/shardctrl/index.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { LOCK_WAIT_MS, LockQueue } from '../../../../src/kv/cluster/executor/lock-queue.ts';
+import { lockKey, lockRange } from '../../../../src/kv/storage/store/index.ts';
+import { TxnTable } from '../../../../src/kv/storage/store/state/txn-table.ts';
+import { ALL_SLOTS } from '../../../../src/shardctrl/index.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
 
 let scheduler: SimScheduler;
 let clock: SimClock;

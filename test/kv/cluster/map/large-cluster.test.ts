@@ -1,15 +1,15 @@
 /** Bounds the cost of controller queries and map distribution in a large, long-lived cluster. */
 
 import { expect, it } from 'vitest';
-import { serveController } from '../../../../src/kv/cluster/map/controller-service.js';
-import { MapWatcher, type MapWatcherOptions } from '../../../../src/kv/cluster/map/map-watcher.js';
-import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
-import type { Handler } from '../../../../src/kv/cluster/rpc/rpc.js';
-import { pack, unpack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import type { ShardMap } from '../../../../src/shardctrl/index.js';
-import { MemoryController } from '../../../shardctrl/support/memory-controller.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { stubRpc } from '../rpc/stub-rpc.js';
+import { serveController } from '../../../../src/kv/cluster/map/controller-service.ts';
+import { MapWatcher, type MapWatcherOptions } from '../../../../src/kv/cluster/map/map-watcher.ts';
+import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.ts';
+import type { Handler } from '../../../../src/kv/cluster/rpc/rpc.ts';
+import { pack, unpack } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import type { ShardMap } from '../../../../src/shardctrl/index.ts';
+import { MemoryController } from '../../../shardctrl/support/memory-controller.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { stubRpc } from '../rpc/stub-rpc.ts';
 
 const NODES = 100;
 const failed = (error: unknown): never => expect.fail(String(error));

@@ -1,15 +1,15 @@
 /** The leader retry loop, through the shard and controller clients. */
 
 import { expect, it } from 'vitest';
-import { ControllerClient } from '../../../../src/kv/cluster/map/controller-client.js';
-import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
-import { ShardClient } from '../../../../src/kv/cluster/replica/shard-client.js';
-import { shardMethods } from '../../../../src/kv/cluster/replica/shard-methods.js';
-import type { CallResult } from '../../../../src/kv/cluster/rpc/rpc.js';
-import { pack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { newClusterClock } from '../../../support/cluster-clock.js';
-import { stubRpc } from '../rpc/stub-rpc.js';
+import { ControllerClient } from '../../../../src/kv/cluster/map/controller-client.ts';
+import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.ts';
+import { ShardClient } from '../../../../src/kv/cluster/replica/shard-client.ts';
+import { shardMethods } from '../../../../src/kv/cluster/replica/shard-methods.ts';
+import type { CallResult } from '../../../../src/kv/cluster/rpc/rpc.ts';
+import { pack } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { newClusterClock } from '../../../support/cluster-clock.ts';
+import { stubRpc } from '../rpc/stub-rpc.ts';
 
 const ERROR: CallResult = { kind: 'error', message: 'handler failed: boom' };
 const reply = (value: unknown): CallResult => ({ kind: 'reply', body: pack(value) });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
-import type { ShardMap, SlotRanges } from '../../../../src/shardctrl/index.js';
+import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.ts';
+import type { ShardMap, SlotRanges } from '../../../../src/shardctrl/index.ts';
 
 /** Slots by shard. */
 const mapOf = (epoch: number, ...slots: SlotRanges[]): ShardMap =>

@@ -1,11 +1,11 @@
 /** The replica reconciler, with a fake host and controller. */
 import { describe, expect, it } from 'vitest';
-import type { MapResponse } from '../../../../src/kv/cluster/map/controller-methods.js';
-import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
-import { ReplicaReconciler } from '../../../../src/kv/cluster/membership/replica-reconciler.js';
-import { ALL_SLOTS, type ShardMap } from '../../../../src/shardctrl/index.js';
-import { completeMap } from '../../../shardctrl/support/map-of.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
+import type { MapResponse } from '../../../../src/kv/cluster/map/controller-methods.ts';
+import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.ts';
+import { ReplicaReconciler } from '../../../../src/kv/cluster/membership/replica-reconciler.ts';
+import { ALL_SLOTS, type ShardMap } from '../../../../src/shardctrl/index.ts';
+import { completeMap } from '../../../shardctrl/support/map-of.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
 
 function mapOf(epoch: number, shards: readonly number[], members = ['n1', 'n2']): ShardMap {
   return completeMap({

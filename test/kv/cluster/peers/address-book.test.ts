@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
-import { AddressBook } from '../../../../src/kv/cluster/peers/address-book.js';
+import type { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.ts';
+import { AddressBook } from '../../../../src/kv/cluster/peers/address-book.ts';
 
 const noMap = { map: null, epoch: 0 } as ShardMapCache;
 

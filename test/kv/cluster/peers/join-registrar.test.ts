@@ -1,6 +1,6 @@
 import { pino } from 'pino';
 import { expect, it } from 'vitest';
-import { JoinRegistrar } from '../../../../src/kv/cluster/peers/join-registrar.js';
+import { JoinRegistrar } from '../../../../src/kv/cluster/peers/join-registrar.ts';
 
 it('logs a rejected node as peer, without overwriting the node field', async () => {
   const lines: string[] = [];

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { type Heartbeat, NodeLiveness } from '../../../../src/kv/cluster/peers/node-liveness.js';
-import type { CallResult, Handler } from '../../../../src/kv/cluster/rpc/rpc.js';
-import { pack, unpack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import type { ClusterClock } from '../../../../src/kv/cluster/time/cluster-clock.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { newClusterClock } from '../../../support/cluster-clock.js';
-import { stubRpc } from '../rpc/stub-rpc.js';
+import { type Heartbeat, NodeLiveness } from '../../../../src/kv/cluster/peers/node-liveness.ts';
+import type { CallResult, Handler } from '../../../../src/kv/cluster/rpc/rpc.ts';
+import { pack, unpack } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import type { ClusterClock } from '../../../../src/kv/cluster/time/cluster-clock.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { newClusterClock } from '../../../support/cluster-clock.ts';
+import { stubRpc } from '../rpc/stub-rpc.ts';
 
 /** Two nodes with a one-way latency of `delayMs`. */
 function pair(delayMs: number) {

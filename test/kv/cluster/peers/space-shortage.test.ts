@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { SpaceShortage } from '../../../../src/kv/cluster/peers/space-shortage.js';
+import { SpaceShortage } from '../../../../src/kv/cluster/peers/space-shortage.ts';
 
 /** A node with shards 1 and 2, of which the second is larger. */
 function newNode() {

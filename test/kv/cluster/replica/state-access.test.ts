@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { readState } from '../../../../src/kv/cluster/replica/state-access.js';
-import type { Replica, ReplicaHost } from '../../../../src/raft/index.js';
+import { readState } from '../../../../src/kv/cluster/replica/state-access.ts';
+import type { Replica, ReplicaHost } from '../../../../src/raft/index.ts';
 
 it.each([
   ['a snapshot has replaced the state', { machine: {} }],

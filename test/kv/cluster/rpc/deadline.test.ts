@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { Deadline } from '../../../../src/kv/cluster/rpc/deadline.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { Deadline } from '../../../../src/kv/cluster/rpc/deadline.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
 
 it('a deadline expires when the needed time no longer fits', async () => {
   const scheduler = new SimScheduler();

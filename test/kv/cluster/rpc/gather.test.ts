@@ -1,11 +1,11 @@
 /** Sending one request to several nodes. The local node is n1. */
 import { expect, it } from 'vitest';
 import * as z from 'zod';
-import { gather } from '../../../../src/kv/cluster/rpc/gather.js';
-import type { CallResult } from '../../../../src/kv/cluster/rpc/rpc.js';
-import { defineMethod, Method, pack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { stubRpc } from './stub-rpc.js';
+import { gather } from '../../../../src/kv/cluster/rpc/gather.ts';
+import type { CallResult } from '../../../../src/kv/cluster/rpc/rpc.ts';
+import { defineMethod, Method, pack } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { stubRpc } from './stub-rpc.ts';
 
 const method = defineMethod(Method.NodeStatus, z.string(), z.string().nullable());
 const reply = (value: unknown): CallResult => ({ kind: 'reply', body: pack(value) });

@@ -1,12 +1,12 @@
 import { expect, it } from 'vitest';
 import * as z from 'zod';
-import { Deadline } from '../../../../src/kv/cluster/rpc/deadline.js';
-import { Retry, type RetryPolicy } from '../../../../src/kv/cluster/rpc/retry.js';
-import type { CallResult } from '../../../../src/kv/cluster/rpc/rpc.js';
-import { defineMethod, Method, pack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import { delay } from '../../../../src/kv/cluster/rpc/waiting.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { stubRpc } from './stub-rpc.js';
+import { Deadline } from '../../../../src/kv/cluster/rpc/deadline.ts';
+import { Retry, type RetryPolicy } from '../../../../src/kv/cluster/rpc/retry.ts';
+import type { CallResult } from '../../../../src/kv/cluster/rpc/rpc.ts';
+import { defineMethod, Method, pack } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { delay } from '../../../../src/kv/cluster/rpc/waiting.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { stubRpc } from './stub-rpc.ts';
 
 const method = defineMethod(Method.List, z.null(), z.null());
 const POLICY = { delayMs: 10, attemptMs: (timeouts: number) => 100 * 2 ** timeouts };

@@ -2,13 +2,13 @@
 import { GCProfiler, type HeapSpaceStatistics } from 'node:v8';
 import { describe, expect, it } from 'vitest';
 import * as z from 'zod';
-import { installRpcRelay } from '../../../../src/kv/cluster/peers/rpc-relay.js';
-import { type CallResult, type Reply, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
-import { defineMethod, Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import type { Channel, NodeId, PeerEvent, Transport } from '../../../../src/raft/index.js';
-import { SeededRandom } from '../../../../src/seeded-random.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { collectGarbage } from '../../../support/collect-garbage.js';
+import { installRpcRelay } from '../../../../src/kv/cluster/peers/rpc-relay.ts';
+import { type CallResult, type Reply, Rpc } from '../../../../src/kv/cluster/rpc/rpc.ts';
+import { defineMethod, Method } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import type { Channel, NodeId, PeerEvent, Transport } from '../../../../src/raft/index.ts';
+import { SeededRandom } from '../../../../src/seeded-random.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { collectGarbage } from '../../../support/collect-garbage.ts';
 
 const UP: PeerEvent = { kind: 'up', incarnation: 'i' };
 

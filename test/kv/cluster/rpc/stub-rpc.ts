@@ -1,9 +1,9 @@
 /** An `Rpc` without a network, for unit tests of services. Encoding, validation and local dispatch are real. */
 import { expect } from 'vitest';
-import { type CallResult, type Handler, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
-import type { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import type { Clock, NodeId, Transport } from '../../../../src/raft/index.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { type CallResult, type Handler, Rpc } from '../../../../src/kv/cluster/rpc/rpc.ts';
+import type { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import type { Clock, NodeId, Transport } from '../../../../src/raft/index.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
 
 interface StubRpcOptions {
   readonly self?: NodeId;

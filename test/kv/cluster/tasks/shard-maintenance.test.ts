@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
-import { expiryTask } from '../../../../src/kv/cluster/tasks/expiry-task.js';
-import { ShardMaintenance } from '../../../../src/kv/cluster/tasks/shard-maintenance.js';
-import { forgetTask } from '../../../../src/kv/reshard/migration/forget-task.js';
-import { decodeCommand, type KvCommand } from '../../../../src/kv/storage/store/index.js';
-import type { Replica, ReplicaHost } from '../../../../src/raft/index.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { idleThrottle } from '../../../support/throttle.js';
-import { EVERYTHING, put } from '../../storage/store/support/commands.js';
-import { Machine } from '../../storage/store/support/machine.js';
+import { expiryTask } from '../../../../src/kv/cluster/tasks/expiry-task.ts';
+import { ShardMaintenance } from '../../../../src/kv/cluster/tasks/shard-maintenance.ts';
+import { forgetTask } from '../../../../src/kv/reshard/migration/forget-task.ts';
+import { decodeCommand, type KvCommand } from '../../../../src/kv/storage/store/index.ts';
+import type { Replica, ReplicaHost } from '../../../../src/raft/index.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { idleThrottle } from '../../../support/throttle.ts';
+import { EVERYTHING, put } from '../../storage/store/support/commands.ts';
+import { Machine } from '../../storage/store/support/machine.ts';
 
 /** Runs maintenance for a second and returns what it proposed. Calls `whileSettling` on each wait for the engine. */
 async function maintain(shard: Machine, whileSettling: () => Promise<void>): Promise<readonly KvCommand['kind'][]> {

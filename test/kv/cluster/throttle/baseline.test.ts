@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { Baseline } from '../../../../src/kv/cluster/throttle/baseline.js';
-import { LatencyHistogram } from '../../../../src/kv/cluster/throttle/latency-histogram.js';
+import { Baseline } from '../../../../src/kv/cluster/throttle/baseline.ts';
+import { LatencyHistogram } from '../../../../src/kv/cluster/throttle/latency-histogram.ts';
 
 /** Each phase has a number of ticks, the requests per tick, and their latency in milliseconds. */
 function estimateAfter(...phases: [number, number, number][]): number {

@@ -1,9 +1,9 @@
 /** Runs the throttles of two nodes against one FIFO server, which Poisson requests share with background pages. */
 import { expect, it } from 'vitest';
-import { RateController, type ThrottleSettings } from '../../../../src/kv/cluster/throttle/rate-controller.js';
-import { Throttle } from '../../../../src/kv/cluster/throttle/throttle.js';
-import { SeededRandom } from '../../../../src/seeded-random.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { RateController, type ThrottleSettings } from '../../../../src/kv/cluster/throttle/rate-controller.ts';
+import { Throttle } from '../../../../src/kv/cluster/throttle/throttle.ts';
+import { SeededRandom } from '../../../../src/seeded-random.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
 
 const MIN_ROWS_PER_S = 256;
 const ROW_MS = 0.04;

@@ -1,9 +1,9 @@
 /** How the throttle divides a given rate. */
 import { expect, it } from 'vitest';
-import { type JobOptions, Throttle } from '../../../../src/kv/cluster/throttle/throttle.js';
-import { costOf, type Priority, type WorkKind } from '../../../../src/kv/cluster/throttle/work.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { fixedController } from '../../../support/throttle.js';
+import { type JobOptions, Throttle } from '../../../../src/kv/cluster/throttle/throttle.ts';
+import { costOf, type Priority, type WorkKind } from '../../../../src/kv/cluster/throttle/work.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { fixedController } from '../../../support/throttle.ts';
 
 const MIB = 2 ** 20;
 const PAGE = { rows: 32, bytes: 32 * 1024 };

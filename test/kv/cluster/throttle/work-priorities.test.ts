@@ -1,6 +1,6 @@
 /** Which work keeps a substantial rate, and how a node learns of a fast plan. */
 import { expect, it } from 'vitest';
-import { WorkPriorities } from '../../../../src/kv/cluster/throttle/work-priorities.js';
+import { WorkPriorities } from '../../../../src/kv/cluster/throttle/work-priorities.ts';
 
 function setUp(limit = {}) {
   const node = { nowMs: 0, shortOfSpace: false, compacting: [] as number[], fetches: 0 };

@@ -1,10 +1,10 @@
 /** Cluster time and proposal timestamps, on nodes that exchange clock reports directly. */
 import { describe, expect, it, vi } from 'vitest';
-import { ClusterClock } from '../../../../src/kv/cluster/time/cluster-clock.js';
-import { ProposalClock } from '../../../../src/kv/cluster/time/proposal-clock.js';
-import { encodeCommand } from '../../../../src/kv/storage/store/index.js';
-import { SIM_EPOCH_MS, SimClock, SimScheduler } from '../../../support/clock.js';
-import { put } from '../../../support/sim-cluster.js';
+import { ClusterClock } from '../../../../src/kv/cluster/time/cluster-clock.ts';
+import { ProposalClock } from '../../../../src/kv/cluster/time/proposal-clock.ts';
+import { encodeCommand } from '../../../../src/kv/storage/store/index.ts';
+import { SIM_EPOCH_MS, SimClock, SimScheduler } from '../../../support/clock.ts';
+import { put } from '../../../support/sim-cluster.ts';
 
 const HOUR_MS = 3_600_000;
 

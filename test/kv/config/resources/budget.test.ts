@@ -1,7 +1,7 @@
 /** Tests the division of descriptors and memory. */
 import { expect, it, vi } from 'vitest';
-import { Budget } from '../../../../src/kv/config/resources/budget.js';
-import { Usage } from '../../../../src/kv/config/resources/usage.js';
+import { Budget } from '../../../../src/kv/config/resources/budget.ts';
+import { Usage } from '../../../../src/kv/config/resources/usage.ts';
 
 const budgetOf = (openFiles: number, gib = 64, nodes = 1) =>
   new Budget({ openFiles, memoryBytes: gib * 2 ** 30, nodes });

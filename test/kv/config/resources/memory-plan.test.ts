@@ -1,8 +1,8 @@
 /** Tests the `memory` setting and the sizes derived from it. */
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { loadNodeConfig } from '../../../../src/kv/config/config.js';
-import { MemoryPlan } from '../../../../src/kv/config/resources/memory-plan.js';
-import { readResources } from '../../../../src/kv/config/resources/process-limits.js';
+import { loadNodeConfig } from '../../../../src/kv/config/config.ts';
+import { MemoryPlan } from '../../../../src/kv/config/resources/memory-plan.ts';
+import { readResources } from '../../../../src/kv/config/resources/process-limits.ts';
 
 const MIB = 1024 * 1024;
 const load = (memory: string, flags: Record<string, string> = {}) =>

@@ -3,10 +3,10 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, expect, it } from 'vitest';
-import { CertDirectory, ensureTokenFile, secureLocalCluster } from '../../../../src/kv/config/tls/cert-directory.js';
-import { parseCertificates } from '../../../../src/raft/index.js';
-import { needsPosix } from '../../../support/platform.js';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
+import { CertDirectory, ensureTokenFile, secureLocalCluster } from '../../../../src/kv/config/tls/cert-directory.ts';
+import { parseCertificates } from '../../../../src/raft/index.ts';
+import { needsPosix } from '../../../support/platform.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
 
 let root: string;
 let certs: CertDirectory;

@@ -2,11 +2,11 @@
 import { mkdtempSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeEach, expect, it, vi } from 'vitest';
-import { CredentialStore } from '../../../../src/kv/config/tls/credential-store.js';
-import { issueAuthority } from '../../../../src/kv/config/tls/issue.js';
-import { credentialsOf, newAuthority } from '../../../support/certificates.js';
-import { needsPosix } from '../../../support/platform.js';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
+import { CredentialStore } from '../../../../src/kv/config/tls/credential-store.ts';
+import { issueAuthority } from '../../../../src/kv/config/tls/issue.ts';
+import { credentialsOf, newAuthority } from '../../../support/certificates.ts';
+import { needsPosix } from '../../../support/platform.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
 
 const root = temporaryDirectory(afterAll);
 const path = (name: string): string => join(root, 'data', name);

@@ -1,8 +1,8 @@
 /** The warning for a certificate that lacks an address at which clients reach the node. */
 import { expect, it } from 'vitest';
-import type { NodeConfig } from '../../../../src/kv/config/config.js';
-import { uncoveredAddresses } from '../../../../src/kv/config/tls/uncovered-addresses.js';
-import { credentialsOf, newAuthority } from '../../../support/certificates.js';
+import type { NodeConfig } from '../../../../src/kv/config/config.ts';
+import { uncoveredAddresses } from '../../../../src/kv/config/tls/uncovered-addresses.ts';
+import { credentialsOf, newAuthority } from '../../../support/certificates.ts';
 
 const hosts = ['10.0.0.1', 'fd00::1', 'n1.example.com', '*.kv.example.com', 'db*.example.com'];
 const { cert } = await credentialsOf(await newAuthority(), 'common-name', { hosts });

@@ -1,7 +1,7 @@
 /** The grace period of overdue leases. */
 import { expect, it } from 'vitest';
-import { Outages } from '../../../../src/kv/data/lease/outages.js';
-import { ALL_SLOTS } from '../../../../src/shardctrl/index.js';
+import { Outages } from '../../../../src/kv/data/lease/outages.ts';
+import { ALL_SLOTS } from '../../../../src/shardctrl/index.ts';
 
 const DEADLINE_MS = 60_000;
 const WORKING = { stalenessMs: () => 100, applied: 1, lastIndex: 1 };

@@ -1,7 +1,7 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { ListCoverage } from '../../../../src/kv/data/list/list-coverage.js';
-import type { ListItem, ListPage } from '../../../../src/kv/storage/store/index.js';
+import { ListCoverage } from '../../../../src/kv/data/list/list-coverage.ts';
+import type { ListItem, ListPage } from '../../../../src/kv/storage/store/index.ts';
 import {
   ALL_SLOTS,
   containsSlot,
@@ -9,7 +9,7 @@ import {
   slotOfKey,
   slotsOf,
   subtractSlots,
-} from '../../../../src/shardctrl/index.js';
+} from '../../../../src/shardctrl/index.ts';
 
 const KEYS = Array.from({ length: 60 }, (_, i) => Buffer.from(`k${i.toString(36).padStart(2, '0')}`)).sort(
   Buffer.compare,
@@ -72,10 +72,10 @@ describe('ListCoverage', () => {
     expect(pruned.merge(100, 20)).toEqual(whole.merge(100, 20));
   });
 
-  it('returns every key exactly once, however the pages overlap', { tags: 'slow' }, () => {
+  it('returns every key exactly once, however the pages overlap', { tags: 'slow' }, async () => {
     const slots = [...new Set(KEYS.map((key) => slotOfKey(key)))];
     const spread = fc.array(fc.subarray(slots), { minLength: 0, maxLength: 4 });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(spread, { minLength: 1, maxLength: 20 }),
         fc.integer({ min: 1, max: 20 }),

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { Admission } from '../../../../src/kv/data/routing/admission.js';
+import { Admission } from '../../../../src/kv/data/routing/admission.ts';
 
 describe('Admission', () => {
   /** Admits as many requests as possible for shards that never complete any. */

@@ -1,13 +1,13 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { HeldWrites } from '../../../../src/kv/cluster/executor/held-writes.js';
-import { LocalExecutor } from '../../../../src/kv/cluster/executor/local-executor.js';
-import { LockQueues } from '../../../../src/kv/cluster/executor/lock-queue.js';
-import { Proposer } from '../../../../src/kv/cluster/executor/proposer.js';
-import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
-import type { Handler, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
-import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import type { ProposalClock } from '../../../../src/kv/cluster/time/proposal-clock.js';
+import { HeldWrites } from '../../../../src/kv/cluster/executor/held-writes.ts';
+import { LocalExecutor } from '../../../../src/kv/cluster/executor/local-executor.ts';
+import { LockQueues } from '../../../../src/kv/cluster/executor/lock-queue.ts';
+import { Proposer } from '../../../../src/kv/cluster/executor/proposer.ts';
+import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.ts';
+import type { Handler, Rpc } from '../../../../src/kv/cluster/rpc/rpc.ts';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import type { ProposalClock } from '../../../../src/kv/cluster/time/proposal-clock.ts';
 import {
   decodeForwardReply,
   decodeGetRequest,
@@ -17,22 +17,22 @@ import {
   encodeResultReply,
   encodeWriteRequest,
   REJECTIONS,
-} from '../../../../src/kv/data/routing/forward-codec.js';
-import { serveForwarded } from '../../../../src/kv/data/routing/forward-service.js';
-import { decodeCommand, decodeLookup, encodeCommand, hasTtl } from '../../../../src/kv/storage/store/index.js';
-import { TxnTable } from '../../../../src/kv/storage/store/state/txn-table.js';
-import type { ProposalWaiter, ReadWaiter, ReplicaHost } from '../../../../src/raft/index.js';
-import { slotOfKey } from '../../../../src/shardctrl/index.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { newClusterClock } from '../../../support/cluster-clock.js';
-import { put } from '../../../support/sim-cluster.js';
-import { CountedRequests } from '../../reshard/load/counted-requests.js';
+} from '../../../../src/kv/data/routing/forward-codec.ts';
+import { serveForwarded } from '../../../../src/kv/data/routing/forward-service.ts';
+import { decodeCommand, decodeLookup, encodeCommand, hasTtl } from '../../../../src/kv/storage/store/index.ts';
+import { TxnTable } from '../../../../src/kv/storage/store/state/txn-table.ts';
+import type { ProposalWaiter, ReadWaiter, ReplicaHost } from '../../../../src/raft/index.ts';
+import { slotOfKey } from '../../../../src/shardctrl/index.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { newClusterClock } from '../../../support/cluster-clock.ts';
+import { put } from '../../../support/sim-cluster.ts';
+import { CountedRequests } from '../../reshard/load/counted-requests.ts';
 
 const bytes = fc.uint8Array({ minLength: 1, maxLength: 64 }).map((array) => Buffer.from(array));
 
 describe('the forwarding codec', () => {
-  it('round-trips requests and replies', () => {
-    fc.assert(
+  it('round-trips requests and replies', async () => {
+    await fc.assert(
       fc.property(fc.nat(2 ** 32 - 1), fc.nat(16_383), fc.option(fc.nat(10_000)), bytes, (shard, slot, ageMs, key) => {
         const command = Buffer.concat([Buffer.alloc(10), key]);
         expect(decodeWriteRequest(encodeWriteRequest(shard, slot, command))).toEqual({
@@ -66,8 +66,8 @@ describe('the forwarding codec', () => {
     expect(decodeWriteRequest(encodeWriteRequest(1, 5, proposedBefore))?.deadlineMs).toBe(Infinity);
   });
 
-  it('never decodes a malformed reply as a rejection', () => {
-    fc.assert(
+  it('never decodes a malformed reply as a rejection', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 8 }), (array) => {
         const reply = decodeForwardReply(Buffer.from(array));
         if (reply.kind === 'rejected') expect(array[0] === 1 && array[1]! < REJECTIONS.length).toBe(true);
@@ -145,9 +145,9 @@ const NOT_SERVED = { kind: 'not_serving', slot: 5, state: 0, move: 0 };
 const command = (): Buffer => encodeCommand(put('k', 'v') as never, 0);
 
 describe('serveForwarded', () => {
-  it('does not throw on arbitrary bytes', () => {
+  it('does not throw on arbitrary bytes', async () => {
     const { send } = setup();
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), (array) => {
         for (const body of [Buffer.from(array), Buffer.concat([Buffer.from([1, 0, 0, 0]), array])]) {
           send(Method.Write, body);

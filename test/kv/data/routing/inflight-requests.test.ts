@@ -1,7 +1,7 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { InflightRequests } from '../../../../src/kv/data/routing/inflight-requests.js';
-import { Operation } from '../../../../src/kv/data/routing/operation.js';
+import { InflightRequests } from '../../../../src/kv/data/routing/inflight-requests.ts';
+import { Operation } from '../../../../src/kv/data/routing/operation.ts';
 
 const operation = (): Operation =>
   new Operation(
@@ -12,9 +12,9 @@ const operation = (): Operation =>
     () => undefined,
   );
 
-it('behaves like a set', () => {
+it('behaves like a set', async () => {
   const moves = fc.array(fc.record({ add: fc.boolean(), which: fc.nat(15) }), { maxLength: 200, size: 'max' });
-  fc.assert(
+  await fc.assert(
     fc.property(moves, (steps) => {
       const operations = Array.from({ length: 16 }, operation);
       const inflight = new InflightRequests();

@@ -1,34 +1,34 @@
 /** The router, with a fake local replica and scripted peers. */
 
 import { describe, expect, it } from 'vitest';
-import type { KvOutcome, KvRequest, RequestContext } from '../../../../src/kv/api/index.js';
-import { HeldWrites } from '../../../../src/kv/cluster/executor/held-writes.js';
-import { LocalExecutor } from '../../../../src/kv/cluster/executor/local-executor.js';
-import { LockQueues } from '../../../../src/kv/cluster/executor/lock-queue.js';
-import { Proposer, type Rejection } from '../../../../src/kv/cluster/executor/proposer.js';
-import { LeaderCache } from '../../../../src/kv/cluster/map/leader-cache.js';
-import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
-import type { ShardOutages } from '../../../../src/kv/cluster/outages/shard-outages.js';
-import type { CallResult, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
-import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import { ProposalClock } from '../../../../src/kv/cluster/time/proposal-clock.js';
-import { encodeRejection, encodeResultReply, UNKNOWN_REPLY } from '../../../../src/kv/data/routing/forward-codec.js';
-import { Router } from '../../../../src/kv/data/routing/router.js';
+import type { KvOutcome, KvRequest, RequestContext } from '../../../../src/kv/api/index.ts';
+import { HeldWrites } from '../../../../src/kv/cluster/executor/held-writes.ts';
+import { LocalExecutor } from '../../../../src/kv/cluster/executor/local-executor.ts';
+import { LockQueues } from '../../../../src/kv/cluster/executor/lock-queue.ts';
+import { Proposer, type Rejection } from '../../../../src/kv/cluster/executor/proposer.ts';
+import { LeaderCache } from '../../../../src/kv/cluster/map/leader-cache.ts';
+import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.ts';
+import type { ShardOutages } from '../../../../src/kv/cluster/outages/shard-outages.ts';
+import type { CallResult, Rpc } from '../../../../src/kv/cluster/rpc/rpc.ts';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { ProposalClock } from '../../../../src/kv/cluster/time/proposal-clock.ts';
+import { encodeRejection, encodeResultReply, UNKNOWN_REPLY } from '../../../../src/kv/data/routing/forward-codec.ts';
+import { Router } from '../../../../src/kv/data/routing/router.ts';
 import {
   decodeCommand,
   encodeResult,
   type KvResult,
   type LookupResult,
   type NotServing,
-} from '../../../../src/kv/storage/store/index.js';
-import { TxnTable } from '../../../../src/kv/storage/store/state/txn-table.js';
-import type { ProposalRejection, ProposalWaiter, ReadWaiter, ReplicaHost } from '../../../../src/raft/index.js';
-import { ALL_SLOTS, type ShardMap, SlotState, slotOfKey } from '../../../../src/shardctrl/index.js';
-import { completeMap } from '../../../shardctrl/support/map-of.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { newClusterClock } from '../../../support/cluster-clock.js';
-import { errorOf, get, put } from '../../../support/sim-cluster.js';
-import { CountedRequests } from '../../reshard/load/counted-requests.js';
+} from '../../../../src/kv/storage/store/index.ts';
+import { TxnTable } from '../../../../src/kv/storage/store/state/txn-table.ts';
+import type { ProposalRejection, ProposalWaiter, ReadWaiter, ReplicaHost } from '../../../../src/raft/index.ts';
+import { ALL_SLOTS, type ShardMap, SlotState, slotOfKey } from '../../../../src/shardctrl/index.ts';
+import { completeMap } from '../../../shardctrl/support/map-of.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { newClusterClock } from '../../../support/cluster-clock.ts';
+import { errorOf, get, put } from '../../../support/sim-cluster.ts';
+import { CountedRequests } from '../../reshard/load/counted-requests.ts';
 
 const SHARD = 1;
 const STORED: KvResult = { kind: 'stored', created: true, revision: 7, version: 1 };

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { type CommitPlan, type PlanInput, planCommit } from '../../../../src/kv/data/txn/commit-plan.js';
-import type { KeyState } from '../../../../src/kv/data/txn/obstacles.js';
+import { type CommitPlan, type PlanInput, planCommit } from '../../../../src/kv/data/txn/commit-plan.ts';
+import type { KeyState } from '../../../../src/kv/data/txn/obstacles.ts';
 
 /** The shard of each key. The shards are out of order, and 10 sorts before 2 as a string. */
 const SHARDS = { a: 2, b: 10, c: 1, d: 10 };

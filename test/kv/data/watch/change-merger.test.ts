@@ -1,17 +1,17 @@
 /** Runs a prefix watcher's merger and real feeds on scripted histories. */
 import { expect, it } from 'vitest';
-import { ByteWriter } from '../../../../src/kv/api/format/byte-writer.js';
-import { UNLIMITED } from '../../../../src/kv/api/limits/allowance.js';
-import { ok } from '../../../../src/kv/api/result.js';
-import { TurnBudget } from '../../../../src/kv/api/turn-budget.js';
-import { endOfEntry } from '../../../../src/kv/api/watch/watch-cursor.js';
-import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
-import { delay } from '../../../../src/kv/cluster/rpc/waiting.js';
-import { ChangeMerger } from '../../../../src/kv/data/watch/change-merger.js';
-import { EventQueue } from '../../../../src/kv/data/watch/event-queue.js';
-import { ShardFeeds } from '../../../../src/kv/data/watch/shard-feed.js';
-import { type NewEvent, writeEvent } from '../../../../src/kv/storage/store/format/event-codec.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { ByteWriter } from '../../../../src/kv/api/format/byte-writer.ts';
+import { UNLIMITED } from '../../../../src/kv/api/limits/allowance.ts';
+import { ok } from '../../../../src/kv/api/result.ts';
+import { TurnBudget } from '../../../../src/kv/api/turn-budget.ts';
+import { endOfEntry } from '../../../../src/kv/api/watch/watch-cursor.ts';
+import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.ts';
+import { delay } from '../../../../src/kv/cluster/rpc/waiting.ts';
+import { ChangeMerger } from '../../../../src/kv/data/watch/change-merger.ts';
+import { EventQueue } from '../../../../src/kv/data/watch/event-queue.ts';
+import { ShardFeeds } from '../../../../src/kv/data/watch/shard-feed.ts';
+import { type NewEvent, writeEvent } from '../../../../src/kv/storage/store/format/event-codec.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
 
 const change = (name: string): NewEvent => ({ kind: 'delete', key: Buffer.from(name), revision: 1 });
 const arrived = (shard: number, index: number): NewEvent => ({ kind: 'arrived', freeze: [shard, index] });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { isConsistentCut } from '../../../../src/kv/data/watch/start-point.js';
-import { ALL_SLOTS, type LogPosition } from '../../../../src/shardctrl/index.js';
+import { isConsistentCut } from '../../../../src/kv/data/watch/start-point.ts';
+import { ALL_SLOTS, type LogPosition } from '../../../../src/shardctrl/index.ts';
 
 const sample = (shard: number, serves: boolean, ...handoffs: LogPosition[]) => ({
   shard,

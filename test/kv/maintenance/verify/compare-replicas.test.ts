@@ -7,10 +7,10 @@ import {
   findingsOf,
   type NodeReport,
   type NodeValue,
-} from '../../../../src/kv/maintenance/verify/compare-replicas.js';
-import { formatNodeList } from '../../../../src/kv/maintenance/verify/difference.js';
-import type { CheckpointReport, ListedRecord, RecordListing } from '../../../../src/kv/storage/store/index.js';
-import type { SlotTotals } from '../../../../src/shardctrl/index.js';
+} from '../../../../src/kv/maintenance/verify/compare-replicas.ts';
+import { formatNodeList } from '../../../../src/kv/maintenance/verify/difference.ts';
+import type { CheckpointReport, ListedRecord, RecordListing } from '../../../../src/kv/storage/store/index.ts';
+import type { SlotTotals } from '../../../../src/shardctrl/index.ts';
 
 const NOTHING: SlotTotals = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
 const sums = (keys: number, name = keys): SlotTotals => ({

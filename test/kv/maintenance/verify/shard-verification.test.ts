@@ -1,12 +1,12 @@
 /** Scaled down: 1,000 small keys at 1 KiB/s stand for a million at the minimum rate of 1 MiB/s. */
 import { expect, it } from 'vitest';
-import { ScanJob } from '../../../../src/kv/maintenance/verify/scan-job.js';
-import { ShardVerification } from '../../../../src/kv/maintenance/verify/shard-verification.js';
-import type { Replica } from '../../../../src/raft/index.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { idleThrottle } from '../../../support/throttle.js';
-import { EVERYTHING, put } from '../../storage/store/support/commands.js';
-import { Machine } from '../../storage/store/support/machine.js';
+import { ScanJob } from '../../../../src/kv/maintenance/verify/scan-job.ts';
+import { ShardVerification } from '../../../../src/kv/maintenance/verify/shard-verification.ts';
+import type { Replica } from '../../../../src/raft/index.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { idleThrottle } from '../../../support/throttle.ts';
+import { EVERYTHING, put } from '../../storage/store/support/commands.ts';
+import { Machine } from '../../storage/store/support/machine.ts';
 
 /** Verifies a shard of 1,000 keys. Returns the outcome, and when the scan and the run ended. */
 async function verify(bytesPerS: number) {

@@ -1,13 +1,13 @@
 import { readFileSync } from 'node:fs';
 import { afterAll, describe, expect, it } from 'vitest';
-import { parseReply } from '../../../../src/kv/chaos/support/resp-client.js';
-import { COMMANDS } from '../../../../src/kv/redis/commands/table.js';
-import { UNSUPPORTED } from '../../../../src/kv/redis/commands/unsupported.js';
-import { encodeReply } from '../../../../src/kv/redis/protocol/reply.js';
-import { decodeResult, formatInteger } from '../../../../src/kv/redis/scripts/lua-values.js';
-import { realThreads, ScriptNode } from './script-node.js';
+import { parseReply } from '../../../../src/kv/chaos/support/resp-client.ts';
+import { COMMANDS } from '../../../../src/kv/redis/commands/table.ts';
+import { UNSUPPORTED } from '../../../../src/kv/redis/commands/unsupported.ts';
+import { encodeReply } from '../../../../src/kv/redis/protocol/reply.ts';
+import { decodeResult, formatInteger } from '../../../../src/kv/redis/scripts/lua-values.ts';
+import { realThreads, ScriptNode } from './script-node.ts';
 
-const node = new ScriptNode(await realThreads());
+const node = new ScriptNode(realThreads);
 afterAll(() => node.pool.close());
 
 const evaluate = (source: string, token?: string) => node.connect(token)('EVAL', source, '1', 'k', 'a', '\0\xff');

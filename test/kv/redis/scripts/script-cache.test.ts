@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { MAX_CACHE_BYTES, MAX_TOKEN_CACHE_BYTES, ScriptCache } from '../../../../src/kv/redis/scripts/script-cache.js';
+import { MAX_CACHE_BYTES, MAX_TOKEN_CACHE_BYTES, ScriptCache } from '../../../../src/kv/redis/scripts/script-cache.ts';
 
 const SCRIPT_BYTES = 100_000;
 

@@ -1,34 +1,18 @@
 /** Runs commands in real script threads, on an empty store that keeps nothing. */
 
-import { fileURLToPath, pathToFileURL } from 'node:url';
-import { build } from 'esbuild';
-import { findCommand } from '../../../../src/kv/redis/commands/table.js';
-import { callOf, stepOf } from '../../../../src/kv/redis/connections/block.js';
-import type { Reply } from '../../../../src/kv/redis/protocol/reply.js';
-import { ScriptCache } from '../../../../src/kv/redis/scripts/script-cache.js';
-import { ScriptPool, type ScriptPoolOptions } from '../../../../src/kv/redis/scripts/script-pool.js';
-import { ScriptThread } from '../../../../src/kv/redis/scripts/script-thread.js';
-import { SessionScripts } from '../../../../src/kv/redis/scripts/session-scripts.js';
-import { SharedScripts } from '../../../../src/kv/redis/scripts/shared-scripts.js';
-import { runSteps } from '../../../../src/kv/redis/steps/step.js';
+import { findCommand } from '../../../../src/kv/redis/commands/table.ts';
+import { callOf, stepOf } from '../../../../src/kv/redis/connections/block.ts';
+import type { Reply } from '../../../../src/kv/redis/protocol/reply.ts';
+import { ScriptCache } from '../../../../src/kv/redis/scripts/script-cache.ts';
+import { ScriptPool, type ScriptPoolOptions } from '../../../../src/kv/redis/scripts/script-pool.ts';
+import { ScriptThread } from '../../../../src/kv/redis/scripts/script-thread.ts';
+import { SessionScripts } from '../../../../src/kv/redis/scripts/session-scripts.ts';
+import { SharedScripts } from '../../../../src/kv/redis/scripts/shared-scripts.ts';
+import { runSteps } from '../../../../src/kv/redis/steps/step.ts';
 
-const pathOf = (relative: string): string => fileURLToPath(new URL(`../../../../${relative}`, import.meta.url));
+const WORKER = new URL('../../../../src/kv/redis/scripts/script-worker.ts', import.meta.url);
 
-/** Bundles the worker in memory, so that the tests need no build. */
-export async function realThreads(): Promise<ScriptPoolOptions['createThread']> {
-  const { outputFiles } = await build({
-    entryPoints: [pathOf('src/kv/redis/scripts/script-worker.ts')],
-    bundle: true,
-    format: 'esm',
-    platform: 'node',
-    write: false,
-    alias: { 'lua-redis-wasm': pathToFileURL(pathOf('node_modules/lua-redis-wasm/dist/index.node.mjs')).href },
-    external: ['file:*'],
-  });
-  const source = Buffer.from(`${outputFiles[0]!.text}\n//# sourceURL=script-worker.js`);
-  return (data) =>
-    new ScriptThread(new URL(`data:text/javascript;base64,${source.toString('base64')}`), data, console.error);
-}
+export const realThreads: ScriptPoolOptions['createThread'] = (data) => new ScriptThread(WORKER, data, console.error);
 
 export class ScriptNode {
   readonly pool: ScriptPool;

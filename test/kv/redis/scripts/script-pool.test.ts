@@ -1,10 +1,10 @@
 /** The order in which scripts run, with threads that only pretend to run them, on a fake clock. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { Workspace } from '../../../../src/kv/redis/keyspace/workspace.js';
-import { MAX_SCRIPT_MS, MAX_WAIT_MS } from '../../../../src/kv/redis/scripts/script-pool.js';
-import type { WorkerRequest, WorkerResponse } from '../../../../src/kv/redis/scripts/script-worker.js';
-import { type Run, stoppedRun } from '../../../../src/kv/redis/steps/step.js';
-import { ScriptNode } from './script-node.js';
+import { Workspace } from '../../../../src/kv/redis/keyspace/workspace.ts';
+import { MAX_SCRIPT_MS, MAX_WAIT_MS } from '../../../../src/kv/redis/scripts/script-pool.ts';
+import type { WorkerRequest, WorkerResponse } from '../../../../src/kv/redis/scripts/script-worker.ts';
+import { type Run, stoppedRun } from '../../../../src/kv/redis/steps/step.ts';
+import { ScriptNode } from './script-node.ts';
 
 /** The share of the processor that a thread gets. */
 let share: number;

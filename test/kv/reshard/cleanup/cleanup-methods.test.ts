@@ -1,6 +1,6 @@
 /** Collecting the cleanup status of all nodes. */
 import { expect, it } from 'vitest';
-import { cleanupStatus } from '../../../../src/kv/reshard/cleanup/cleanup-methods.js';
+import { cleanupStatus } from '../../../../src/kv/reshard/cleanup/cleanup-methods.ts';
 
 it('lists replicas by shard number', async () => {
   const request = async (node: string) => ({

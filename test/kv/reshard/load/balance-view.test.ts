@@ -1,13 +1,13 @@
 /** The one-line description of the balance status. */
 import { describe, expect, it } from 'vitest';
-import { balanceLine } from '../../../../src/kv/reshard/load/balance-view.js';
+import { balanceLine } from '../../../../src/kv/reshard/load/balance-view.ts';
 import {
   type Assessment,
   assessBalance,
   BALANCE_DEFAULTS,
   type BalanceStatus,
   SLOT_COUNT,
-} from '../../../../src/shardctrl/index.js';
+} from '../../../../src/shardctrl/index.ts';
 
 const SHARDS = [
   { id: 1, slots: [[0, 8191]] as const, weight: 1 },

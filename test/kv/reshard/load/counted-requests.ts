@@ -1,5 +1,5 @@
 /** A request counter that samples every key and records entries such as `wrote 7629 k`. */
-import type { RequestCounter } from '../../../../src/kv/cluster/executor/request-counter.js';
+import type { RequestCounter } from '../../../../src/kv/cluster/executor/request-counter.ts';
 
 export class CountedRequests implements RequestCounter {
   readonly counted: string[] = [];

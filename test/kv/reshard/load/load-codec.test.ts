@@ -1,5 +1,5 @@
 /** Encoding and validation of load reports. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   eachRate,
@@ -7,7 +7,7 @@ import {
   encodeRates,
   encodeSizes,
   loadResponseSchema,
-} from '../../../../src/kv/reshard/load/load-codec.js';
+} from '../../../../src/kv/reshard/load/load-codec.ts';
 
 const slot = fc.integer({ min: 0, max: 16_383 });
 const rate = fc.float({ min: 0, noNaN: true, noDefaultInfinity: true });
@@ -22,8 +22,8 @@ const report = (table: Uint8Array, size: Uint8Array = Buffer.alloc(0)) => ({
 });
 
 describe('a load report', () => {
-  it('round-trips', () => {
-    fc.assert(
+  it('round-trips', async () => {
+    await fc.assert(
       fc.property(rates, sizes, (listed, stored) => {
         const parsed = loadResponseSchema.parse(report(encodeRates(listed), encodeSizes(stored)));
         const found: object[] = [];

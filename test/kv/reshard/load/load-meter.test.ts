@@ -1,12 +1,12 @@
 /** Decaying slot rates and key sampling. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { RESERVED_START } from '../../../../src/kv/api/data/reserved-keys.js';
-import { HALF_LIFE_S, LoadMeter } from '../../../../src/kv/reshard/load/load-meter.js';
-import type { KeyRate } from '../../../../src/kv/reshard/load/load-rates.js';
-import { lockKey } from '../../../../src/kv/storage/store/index.js';
-import { SeededRandom } from '../../../../src/seeded-random.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { RESERVED_START } from '../../../../src/kv/api/data/reserved-keys.ts';
+import { HALF_LIFE_S, LoadMeter } from '../../../../src/kv/reshard/load/load-meter.ts';
+import type { KeyRate } from '../../../../src/kv/reshard/load/load-rates.ts';
+import { lockKey } from '../../../../src/kv/storage/store/index.ts';
+import { SeededRandom } from '../../../../src/seeded-random.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
 
 const HOUR_S = 3_600;
 
@@ -156,8 +156,8 @@ describe('hot keys', () => {
     }
   });
 
-  it('may be arbitrary bytes', { tags: 'slow' }, () => {
-    fc.assert(
+  it('may be arbitrary bytes', { tags: 'slow' }, async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ minLength: 1, maxLength: 64 }), (key) => {
         const { meter } = new World();
         meter.sampleKey(key);

@@ -1,14 +1,14 @@
 /** Merging the load reports of all nodes. */
 
 import { describe, expect, it } from 'vitest';
-import type { CallResult } from '../../../../src/kv/cluster/rpc/rpc.js';
-import { pack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import { encodeRates, encodeSizes, type LoadResponse } from '../../../../src/kv/reshard/load/load-codec.js';
-import type { LoadMeter } from '../../../../src/kv/reshard/load/load-meter.js';
-import { LoadService } from '../../../../src/kv/reshard/load/load-service.js';
-import type { ShardMap } from '../../../../src/shardctrl/index.js';
-import { completeMap } from '../../../shardctrl/support/map-of.js';
-import { stubRpc } from '../../cluster/rpc/stub-rpc.js';
+import type { CallResult } from '../../../../src/kv/cluster/rpc/rpc.ts';
+import { pack } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { encodeRates, encodeSizes, type LoadResponse } from '../../../../src/kv/reshard/load/load-codec.ts';
+import type { LoadMeter } from '../../../../src/kv/reshard/load/load-meter.ts';
+import { LoadService } from '../../../../src/kv/reshard/load/load-service.ts';
+import type { ShardMap } from '../../../../src/shardctrl/index.ts';
+import { completeMap } from '../../../shardctrl/support/map-of.ts';
+import { stubRpc } from '../../cluster/rpc/stub-rpc.ts';
 
 const MAP: ShardMap = completeMap({
   clusterId: 'c',

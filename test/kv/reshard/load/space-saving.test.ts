@@ -1,7 +1,7 @@
 /** Error bounds of the Space-Saving sketch. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { SpaceSaving } from '../../../../src/kv/reshard/load/space-saving.js';
+import { SpaceSaving } from '../../../../src/kv/reshard/load/space-saving.ts';
 
 const stream = fc.array(fc.tuple(fc.integer({ min: 0, max: 30 }).map(String), fc.integer({ min: 1, max: 9 })), {
   maxLength: 300,
@@ -21,8 +21,8 @@ function counted(capacity: number, additions: readonly (readonly [string, number
 }
 
 describe('SpaceSaving', () => {
-  it('is exact within its capacity', () => {
-    fc.assert(
+  it('is exact within its capacity', async () => {
+    await fc.assert(
       fc.property(stream, (additions) => {
         const { truth, entries, sketch } = counted(40, additions);
         expect(new Map(entries.map(({ key, count }) => [key, count]))).toEqual(truth);
@@ -32,8 +32,8 @@ describe('SpaceSaving', () => {
     );
   });
 
-  it('never underestimates, and overestimates by at most the reported error', () => {
-    fc.assert(
+  it('never underestimates, and overestimates by at most the reported error', async () => {
+    await fc.assert(
       fc.property(capacities, stream, (capacity, additions) => {
         const { truth, total, entries, sketch } = counted(capacity, additions);
         expect(entries.length).toBe(Math.min(capacity, truth.size));
@@ -51,8 +51,8 @@ describe('SpaceSaving', () => {
     );
   });
 
-  it('tracks every key above total / capacity', () => {
-    fc.assert(
+  it('tracks every key above total / capacity', async () => {
+    await fc.assert(
       fc.property(capacities, stream, (capacity, additions) => {
         const { truth, total, entries } = counted(capacity, additions);
         for (const [key, exact] of truth) {
@@ -62,8 +62,8 @@ describe('SpaceSaving', () => {
     );
   });
 
-  it('is unaffected by scaling', () => {
-    fc.assert(
+  it('is unaffected by scaling', async () => {
+    await fc.assert(
       fc.property(capacities, stream, stream, (capacity, before, after) => {
         const plain = counted(capacity, [...before, ...after]).entries;
         const scaled = new SpaceSaving(capacity);

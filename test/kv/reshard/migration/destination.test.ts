@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { pageImporter } from '../../../../src/kv/reshard/migration/destination.js';
-import { LocalShards } from '../../../../src/kv/reshard/migration/local-shards.js';
-import { decodeCommand, encodeCommand } from '../../../../src/kv/storage/store/index.js';
-import type { ReplicaHost } from '../../../../src/raft/index.js';
-import type { SlotResponse } from '../../../../src/shardctrl/index.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { idleThrottle } from '../../../support/throttle.js';
+import { pageImporter } from '../../../../src/kv/reshard/migration/destination.ts';
+import { LocalShards } from '../../../../src/kv/reshard/migration/local-shards.ts';
+import { decodeCommand, encodeCommand } from '../../../../src/kv/storage/store/index.ts';
+import type { ReplicaHost } from '../../../../src/raft/index.ts';
+import type { SlotResponse } from '../../../../src/shardctrl/index.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { idleThrottle } from '../../../support/throttle.ts';
 
 describe('a request with a page and an install', () => {
   const encoded = [

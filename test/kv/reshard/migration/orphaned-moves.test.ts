@@ -1,10 +1,10 @@
 /** A new source leader adopts the frozen moves of its predecessor. */
 import { expect, it } from 'vitest';
-import type { ShardClient } from '../../../../src/kv/cluster/replica/shard-client.js';
-import { OrphanedMoves } from '../../../../src/kv/reshard/migration/orphaned-moves.js';
-import { decodeCommand, type KvStateMachine } from '../../../../src/kv/storage/store/index.js';
-import { ShardUnavailable, type SlotCommand, type SlotResponse, SlotState } from '../../../../src/shardctrl/index.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
+import type { ShardClient } from '../../../../src/kv/cluster/replica/shard-client.ts';
+import { OrphanedMoves } from '../../../../src/kv/reshard/migration/orphaned-moves.ts';
+import { decodeCommand, type KvStateMachine } from '../../../../src/kv/storage/store/index.ts';
+import { ShardUnavailable, type SlotCommand, type SlotResponse, SlotState } from '../../../../src/shardctrl/index.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
 
 const totals = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
 

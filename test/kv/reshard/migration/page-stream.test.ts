@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { delay } from '../../../../src/kv/cluster/rpc/waiting.js';
-import { PageStream } from '../../../../src/kv/reshard/migration/page-stream.js';
-import { decodeCommand } from '../../../../src/kv/storage/store/index.js';
-import { SeededRandom } from '../../../../src/seeded-random.js';
-import { ShardUnavailable, type SlotResponse } from '../../../../src/shardctrl/index.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { delay } from '../../../../src/kv/cluster/rpc/waiting.ts';
+import { PageStream } from '../../../../src/kv/reshard/migration/page-stream.ts';
+import { decodeCommand } from '../../../../src/kv/storage/store/index.ts';
+import { SeededRandom } from '../../../../src/seeded-random.ts';
+import { ShardUnavailable, type SlotResponse } from '../../../../src/shardctrl/index.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
 
 const INSTALL = Buffer.from('install');
 const SMALL_RECORDS = Array.from({ length: 256 }, () => Buffer.alloc(100));

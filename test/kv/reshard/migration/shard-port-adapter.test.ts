@@ -1,10 +1,10 @@
 import { expect, it } from 'vitest';
-import { ShardClient, type ShardClientOptions } from '../../../../src/kv/cluster/replica/shard-client.js';
-import type { CopyRequest } from '../../../../src/kv/cluster/replica/shard-methods.js';
-import { shardMethods } from '../../../../src/kv/cluster/replica/shard-methods.js';
-import { ShardPortAdapter, type ShardPortOptions } from '../../../../src/kv/reshard/migration/shard-port-adapter.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { stubRpc } from '../../cluster/rpc/stub-rpc.js';
+import { ShardClient, type ShardClientOptions } from '../../../../src/kv/cluster/replica/shard-client.ts';
+import type { CopyRequest } from '../../../../src/kv/cluster/replica/shard-methods.ts';
+import { shardMethods } from '../../../../src/kv/cluster/replica/shard-methods.ts';
+import { ShardPortAdapter, type ShardPortOptions } from '../../../../src/kv/reshard/migration/shard-port-adapter.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { stubRpc } from '../../cluster/rpc/stub-rpc.ts';
 
 it('gives a leader that is found late only the remaining copy timeout', async () => {
   const scheduler = new SimScheduler();

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import type { LeaderResponse } from '../../../../src/kv/cluster/map/leader-call.js';
-import { SingleFlight } from '../../../../src/kv/reshard/migration/single-flight.js';
+import type { LeaderResponse } from '../../../../src/kv/cluster/map/leader-call.ts';
+import { SingleFlight } from '../../../../src/kv/reshard/migration/single-flight.ts';
 
 it('shares a result by key, and runs again after a redirect or failure', async () => {
   const flights = new SingleFlight<number>();

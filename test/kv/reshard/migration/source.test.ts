@@ -1,20 +1,20 @@
 import { describe, expect, it } from 'vitest';
-import { HeldWrites } from '../../../../src/kv/cluster/executor/held-writes.js';
-import { LockQueues } from '../../../../src/kv/cluster/executor/lock-queue.js';
-import type { LeaderCache } from '../../../../src/kv/cluster/map/leader-cache.js';
-import type { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
-import { ShardClient } from '../../../../src/kv/cluster/replica/shard-client.js';
-import type { CallResult } from '../../../../src/kv/cluster/rpc/rpc.js';
-import { pack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import { LocalShards } from '../../../../src/kv/reshard/migration/local-shards.js';
-import { OrphanedMoves } from '../../../../src/kv/reshard/migration/orphaned-moves.js';
-import { MigrationSource } from '../../../../src/kv/reshard/migration/source.js';
-import { TxnTable } from '../../../../src/kv/storage/store/state/txn-table.js';
-import type { ReplicaHost } from '../../../../src/raft/index.js';
-import { ShardUnavailable, type SlotRanges, type SlotResponse, SlotState } from '../../../../src/shardctrl/index.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { idleThrottle } from '../../../support/throttle.js';
-import { stubRpc } from '../../cluster/rpc/stub-rpc.js';
+import { HeldWrites } from '../../../../src/kv/cluster/executor/held-writes.ts';
+import { LockQueues } from '../../../../src/kv/cluster/executor/lock-queue.ts';
+import type { LeaderCache } from '../../../../src/kv/cluster/map/leader-cache.ts';
+import type { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.ts';
+import { ShardClient } from '../../../../src/kv/cluster/replica/shard-client.ts';
+import type { CallResult } from '../../../../src/kv/cluster/rpc/rpc.ts';
+import { pack } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { LocalShards } from '../../../../src/kv/reshard/migration/local-shards.ts';
+import { OrphanedMoves } from '../../../../src/kv/reshard/migration/orphaned-moves.ts';
+import { MigrationSource } from '../../../../src/kv/reshard/migration/source.ts';
+import { TxnTable } from '../../../../src/kv/storage/store/state/txn-table.ts';
+import type { ReplicaHost } from '../../../../src/raft/index.ts';
+import { ShardUnavailable, type SlotRanges, type SlotResponse, SlotState } from '../../../../src/shardctrl/index.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { idleThrottle } from '../../../support/throttle.ts';
+import { stubRpc } from '../../cluster/rpc/stub-rpc.ts';
 
 const NOTHING = { isDone: true, next: async () => [] };
 

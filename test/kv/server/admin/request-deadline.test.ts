@@ -1,21 +1,21 @@
 /** All steps of a membership request share one deadline. */
 import { describe, expect, it } from 'vitest';
-import type { ControllerClient, ControllerOutcome } from '../../../../src/kv/cluster/map/controller-client.js';
-import type { MembersResponse } from '../../../../src/kv/cluster/map/controller-methods.js';
-import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
-import type { NodeLiveness } from '../../../../src/kv/cluster/peers/node-liveness.js';
-import type { AdminContext } from '../../../../src/kv/server/admin/admin-context.js';
-import { memberHandlers } from '../../../../src/kv/server/admin/members/member-handlers.js';
-import { index, term } from '../../../../src/raft/index.js';
+import type { ControllerClient, ControllerOutcome } from '../../../../src/kv/cluster/map/controller-client.ts';
+import type { MembersResponse } from '../../../../src/kv/cluster/map/controller-methods.ts';
+import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.ts';
+import type { NodeLiveness } from '../../../../src/kv/cluster/peers/node-liveness.ts';
+import type { AdminContext } from '../../../../src/kv/server/admin/admin-context.ts';
+import { memberHandlers } from '../../../../src/kv/server/admin/members/member-handlers.ts';
+import { index, term } from '../../../../src/raft/index.ts';
 import {
   type MemberStepResponse,
   type Membership,
   SETTINGS_DEFAULT,
   ShardUnavailable,
-} from '../../../../src/shardctrl/index.js';
-import { mapOf } from '../../../shardctrl/support/map-of.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { errorOf } from '../../../support/sim-cluster.js';
+} from '../../../../src/shardctrl/index.ts';
+import { mapOf } from '../../../shardctrl/support/map-of.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { errorOf } from '../../../support/sim-cluster.ts';
 
 /** Successive calls take the times in `takesMs`; a call with a shorter timeout gets no response. */
 function setup(takesMs: readonly number[]) {

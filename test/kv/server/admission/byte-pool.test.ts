@@ -1,9 +1,9 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { ANONYMOUS } from '../../../../src/kv/api/auth/access.js';
-import { BytePool, Claim, Share, STALLED_MS } from '../../../../src/kv/server/admission/byte-pool.js';
-import { Clients, RequestClaim } from '../../../../src/kv/server/admission/clients.js';
-import { ClientTurnBudget, TurnScheduler } from '../../../../src/kv/server/admission/turn-scheduler.js';
+import { ANONYMOUS } from '../../../../src/kv/api/auth/access.ts';
+import { BytePool, Claim, Share, STALLED_MS } from '../../../../src/kv/server/admission/byte-pool.ts';
+import { Clients, RequestClaim } from '../../../../src/kv/server/admission/clients.ts';
+import { ClientTurnBudget, TurnScheduler } from '../../../../src/kv/server/admission/turn-scheduler.ts';
 
 const MIB = 1_048_576;
 const FOREVER = Number.POSITIVE_INFINITY;
@@ -146,9 +146,9 @@ it('serves a line at the size that its waiters need by then', () => {
   expect(granted).toBe(30);
 });
 
-it('answers every request once and ends empty, in any order of events', { tags: 'slow' }, () => {
+it('answers every request once and ends empty, in any order of events', { tags: 'slow' }, async () => {
   const step = fc.record({ share: fc.nat(2), category: fc.nat(2), mib: fc.nat(40), action: fc.nat(4), pick: fc.nat() });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 80, size: 'max' }), (steps) => {
       pool = new BytePool(64 * MIB);
       const shares = Array.from({ length: 3 }, newShare);

@@ -1,7 +1,7 @@
 import { EventEmitter } from 'node:events';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import type { OutOfService } from '../../../../src/kv/api/admin/cluster.js';
-import { ConnectionDrain } from '../../../../src/kv/server/admission/connection-drain.js';
+import type { OutOfService } from '../../../../src/kv/api/admin/cluster.ts';
+import { ConnectionDrain } from '../../../../src/kv/server/admission/connection-drain.ts';
 
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());

@@ -1,9 +1,9 @@
 /** Floods a node's budgets with uploads, in front of a shard that finishes a write at a fixed interval. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { ANONYMOUS } from '../../../../src/kv/api/auth/access.js';
-import { workOf } from '../../../../src/kv/api/limits/allowance.js';
-import type { PoolReservation } from '../../../../src/kv/server/admission/byte-pool.js';
-import { Clients, RequestClaim } from '../../../../src/kv/server/admission/clients.js';
+import { ANONYMOUS } from '../../../../src/kv/api/auth/access.ts';
+import { workOf } from '../../../../src/kv/api/limits/allowance.ts';
+import type { PoolReservation } from '../../../../src/kv/server/admission/byte-pool.ts';
+import { Clients, RequestClaim } from '../../../../src/kv/server/admission/clients.ts';
 
 const MIB = 1_048_576;
 const VALUE_BYTES = 100 * 1_024;

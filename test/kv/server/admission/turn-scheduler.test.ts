@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { ClientTurnBudget, TurnScheduler } from '../../../../src/kv/server/admission/turn-scheduler.js';
+import { ClientTurnBudget, TurnScheduler } from '../../../../src/kv/server/admission/turn-scheduler.ts';
 
 let scheduler: TurnScheduler;
 beforeEach(() => {

@@ -3,11 +3,11 @@
 import { once } from 'node:events';
 import { Agent, type IncomingHttpHeaders, request } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
-import { ANONYMOUS, type AuthService, type Limits } from '../../../../src/kv/api/auth/access.js';
-import { ClientGate } from '../../../../src/kv/server/admission/client-gate.js';
-import { createHttpApi, type HttpApi, type HttpApiOptions } from '../../../../src/kv/server/http/http-api.js';
-import { TRUSTED_CALLER } from '../../../support/http-exchange.js';
-import { FakeAdmin, FakeKv } from './fake-services.js';
+import { ANONYMOUS, type AuthService, type Limits } from '../../../../src/kv/api/auth/access.ts';
+import { ClientGate } from '../../../../src/kv/server/admission/client-gate.ts';
+import { createHttpApi, type HttpApi, type HttpApiOptions } from '../../../../src/kv/server/http/http-api.ts';
+import { TRUSTED_CALLER } from '../../../support/http-exchange.ts';
+import { FakeAdmin, FakeKv } from './fake-services.ts';
 
 export const VALUE_BYTES = 1_048_576;
 

@@ -1,6 +1,6 @@
 /** `X-Quorate-Cluster` in requests and responses. */
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
-import { ApiFixture } from './api-fixture.js';
+import { ApiFixture } from './api-fixture.ts';
 
 const api = new ApiFixture({ cors: { origins: ['*'] } }, { prometheus: (_, res) => res.end() });
 beforeAll(() => api.start());

@@ -1,7 +1,7 @@
 /** How the built console is served: redirects, security headers, compression and caching. */
 import { gunzipSync } from 'node:zlib';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { ApiFixture } from './api-fixture.js';
+import { ApiFixture } from './api-fixture.ts';
 
 const api = new ApiFixture();
 beforeAll(() => api.start());

@@ -1,8 +1,8 @@
 /** Tests the key API without sockets, and the slow request log. */
 import { describe, expect, it } from 'vitest';
-import { type ExchangeResponse, handleApi } from '../../../support/http-exchange.js';
-import { ApiFixture } from './api-fixture.js';
-import { FakeKv } from './fake-services.js';
+import { type ExchangeResponse, handleApi } from '../../../support/http-exchange.ts';
+import { ApiFixture } from './api-fixture.ts';
+import { FakeKv } from './fake-services.ts';
 
 const NOTHING = Buffer.alloc(0);
 

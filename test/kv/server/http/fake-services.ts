@@ -1,6 +1,6 @@
 /** In-memory fakes of a node's key and admin services, which record the calls made by the HTTP layer. */
-import { ADMIN_ROUTE_NAMES, type AdminRouteName } from '../../../../src/kv/api/admin/routes.js';
-import type { Condition } from '../../../../src/kv/api/data/keys.js';
+import { ADMIN_ROUTE_NAMES, type AdminRouteName } from '../../../../src/kv/api/admin/routes.ts';
+import type { Condition } from '../../../../src/kv/api/data/keys.ts';
 import type {
   AdminService,
   DeleteRangeOutcome,
@@ -17,11 +17,11 @@ import type {
   Session,
   TxnOutcome,
   TxnRequest,
-} from '../../../../src/kv/api/index.js';
-import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
-import { deleteRange } from '../../../../src/kv/data/list/delete-range.js';
-import { runBatch } from '../../../../src/kv/data/routing/batch.js';
-import { openSession } from '../../../../src/kv/data/routing/session.js';
+} from '../../../../src/kv/api/index.ts';
+import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.ts';
+import { deleteRange } from '../../../../src/kv/data/list/delete-range.ts';
+import { runBatch } from '../../../../src/kv/data/routing/batch.ts';
+import { openSession } from '../../../../src/kv/data/routing/session.ts';
 
 interface Stored {
   key: Buffer;

@@ -3,25 +3,23 @@ import { randomBytes } from 'node:crypto';
 import { readdirSync, rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
-import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
-import { Table } from '../../../../src/kv/storage/store/format/key-layout.js';
-import type { FileExport, StateEngine, StateEngines } from '../../../../src/raft/index.js';
-import { fillDisk, MAY_MOUNT, PrivateMounts } from '../../../e2e/support/mounts.js';
-import { bundleWorker } from '../../../raft/log/bundled-worker.js';
-import { blocksOf, overwrite, TABLE_PARTS } from '../../../support/table-damage.js';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
-import { batchesIn, batchOf, EngineSandbox, readImage, tablesOf } from './level-image.js';
+import { openLevelEngines } from '../../../../src/kv/storage/engine/index.ts';
+import { Table } from '../../../../src/kv/storage/store/format/key-layout.ts';
+import type { FileExport, StateEngine, StateEngines } from '../../../../src/raft/index.ts';
+import { fillDisk, MAY_MOUNT, PrivateMounts } from '../../../e2e/support/mounts.ts';
+import { blocksOf, overwrite, TABLE_PARTS } from '../../../support/table-damage.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
+import { batchesIn, batchOf, EngineSandbox, readImage, tablesOf } from './level-image.ts';
 
 const MIB = 1024 * 1024;
 const CORRUPT = { code: 'ENGINE_CORRUPT' };
-const workerUrl = await bundleWorker('../../../src/kv/storage/store/table-check-worker.ts');
 let sandbox: EngineSandbox;
 let engines: StateEngines;
 let source: StateEngine;
 
 beforeEach(async () => {
   sandbox = new EngineSandbox();
-  engines = await openLevelEngines({ directory: sandbox.root, workerUrl });
+  engines = await openLevelEngines({ directory: sandbox.root });
   source = await engines.open('e');
   for (let n = 1; n <= 200; n++) await source.write(batchOf(n));
   await source.flush();
@@ -155,7 +153,7 @@ describe('an import', () => {
     const [mounts, root] = [new PrivateMounts(), temporaryDirectory()];
     onTestFinished(() => mounts.close());
     mounts.mount(root, 'size=16m');
-    const small = await openLevelEngines({ directory: mounts.pathOf(root), workerUrl });
+    const small = await openLevelEngines({ directory: mounts.pathOf(root) });
     const [first, second] = [await small.importFiles('a', 8 * MIB), await small.importFiles('b', 8 * MIB)];
     const chunk = Buffer.concat([chunkOf('000001.log'), randomBytes(MIB)]);
     await first.write(chunk);

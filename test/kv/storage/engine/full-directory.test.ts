@@ -3,7 +3,7 @@ import { readdirSync } from 'node:fs';
 import type * as FsPromises from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { afterAll, afterEach, expect, it, vi } from 'vitest';
-import { EngineSandbox } from './level-image.js';
+import { EngineSandbox } from './level-image.ts';
 
 const full = vi.hoisted(() => ({ directory: '', newDirectory: '' }));
 
@@ -31,7 +31,7 @@ afterEach(() => {
 it('removes an engine when its parent directory cannot grow', async () => {
   // Test files share modules, so this one may already be loaded without the mock.
   vi.resetModules();
-  const { openLevelEngines } = await import('../../../../src/kv/storage/engine/index.js');
+  const { openLevelEngines } = await import('../../../../src/kv/storage/engine/index.ts');
   const engines = await openLevelEngines({ directory: sandbox.root });
   const engine = await engines.open('e');
   await engine.close();
@@ -42,7 +42,7 @@ it('removes an engine when its parent directory cannot grow', async () => {
 
 it('opens and removes an engine when the trash directory cannot be created', async () => {
   vi.resetModules();
-  const { openLevelEngines } = await import('../../../../src/kv/storage/engine/index.js');
+  const { openLevelEngines } = await import('../../../../src/kv/storage/engine/index.ts');
   full.newDirectory = join(sandbox.root, '.trash');
   const engines = await openLevelEngines({ directory: sandbox.root });
   const engine = await engines.open('e');

@@ -3,13 +3,13 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it, onTestFinished } from 'vitest';
-import { until } from '../../../../src/kv/chaos/support/until.js';
-import { EngineCorruptError } from '../../../../src/kv/storage/engine/errors.js';
-import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
-import { type EngineSnapshot, isDiskFull, type StateEngine } from '../../../../src/raft/index.js';
-import { fillDisk, MAY_MOUNT, PrivateMounts } from '../../../e2e/support/mounts.js';
-import { overwrite } from '../../../support/table-damage.js';
-import { Lehmer, logsOf, readImage } from './level-image.js';
+import { until } from '../../../../src/kv/chaos/support/until.ts';
+import { EngineCorruptError } from '../../../../src/kv/storage/engine/errors.ts';
+import { openLevelEngines } from '../../../../src/kv/storage/engine/index.ts';
+import { type EngineSnapshot, isDiskFull, type StateEngine } from '../../../../src/raft/index.ts';
+import { fillDisk, MAY_MOUNT, PrivateMounts } from '../../../e2e/support/mounts.ts';
+import { overwrite } from '../../../support/table-damage.ts';
+import { Lehmer, logsOf, readImage } from './level-image.ts';
 
 type Model = Map<string, Buffer>;
 

@@ -4,10 +4,10 @@ import fs, { readdir, statfs } from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
-import type { StateEngine } from '../../../../src/raft/index.js';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
-import { ClassicLevel } from './level-class.js';
+import { openLevelEngines } from '../../../../src/kv/storage/engine/index.ts';
+import type { StateEngine } from '../../../../src/raft/index.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
+import { ClassicLevel } from './level-class.ts';
 
 const MIB = 1024 * 1024;
 const ROWS_PER_MIB = 16;

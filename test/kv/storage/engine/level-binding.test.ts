@@ -5,11 +5,11 @@ import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
-import { BatchPool, type Db, liveTables, openIterator } from '../../../../src/kv/storage/engine/level-binding.js';
-import { needsPosix } from '../../../support/platform.js';
-import { ClassicLevel } from './level-class.js';
-import { corruptBlock } from './level-image.js';
+import { openLevelEngines } from '../../../../src/kv/storage/engine/index.ts';
+import { BatchPool, type Db, liveTables, openIterator } from '../../../../src/kv/storage/engine/level-binding.ts';
+import { needsPosix } from '../../../support/platform.ts';
+import { ClassicLevel } from './level-class.ts';
+import { corruptBlock } from './level-image.ts';
 
 const KEY = Buffer.from('k');
 const ALL = { gte: Buffer.of(0), lt: Buffer.of(0xff), highWaterMarkBytes: 2 ** 30 };

@@ -3,10 +3,10 @@ import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
-import type { EngineSnapshot, StateEngine, StateEngines } from '../../../../src/raft/index.js';
-import { needsPosix } from '../../../support/platform.js';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
+import { openLevelEngines } from '../../../../src/kv/storage/engine/index.ts';
+import type { EngineSnapshot, StateEngine, StateEngines } from '../../../../src/raft/index.ts';
+import { needsPosix } from '../../../support/platform.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
 
 // Test files share modules, so the engine may already be loaded without the mock.
 vi.hoisted(() => vi.resetModules());

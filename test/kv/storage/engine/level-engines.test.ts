@@ -3,11 +3,11 @@
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { EngineCorruptError } from '../../../../src/kv/storage/engine/errors.js';
-import { levelBuild, openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
-import { checkTable, SUSPECT } from '../../../../src/kv/storage/engine/recovery/table-check.js';
-import type { StateEngine } from '../../../../src/raft/index.js';
-import { overwrite } from '../../../support/table-damage.js';
+import { EngineCorruptError } from '../../../../src/kv/storage/engine/errors.ts';
+import { levelBuild, openLevelEngines } from '../../../../src/kv/storage/engine/index.ts';
+import { checkTable, SUSPECT } from '../../../../src/kv/storage/engine/recovery/table-check.ts';
+import type { StateEngine } from '../../../../src/raft/index.ts';
+import { overwrite } from '../../../support/table-damage.ts';
 import {
   batchesIn,
   batchOf,
@@ -23,7 +23,7 @@ import {
   withFlippedBit,
   withoutFile,
   writeImage,
-} from './level-image.js';
+} from './level-image.ts';
 
 async function writeBatches(engine: StateEngine, from: number, to: number): Promise<void> {
   for (let n = from; n <= to; n++) await engine.write(batchOf(n));

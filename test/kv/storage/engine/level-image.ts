@@ -13,8 +13,8 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
-import type { EngineOp, EngineRow, StateEngine } from '../../../../src/raft/index.js';
+import { openLevelEngines } from '../../../../src/kv/storage/engine/index.ts';
+import type { EngineOp, EngineRow, StateEngine } from '../../../../src/raft/index.ts';
 
 export type Image = Map<string, Buffer>;
 

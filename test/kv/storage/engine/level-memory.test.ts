@@ -4,10 +4,10 @@ import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { openLevelEngines, writeBufferBytesFor } from '../../../../src/kv/storage/engine/index.js';
-import { maxOpenFilesFor } from '../../../../src/kv/storage/engine/level-tuning.js';
-import { collectGarbage } from '../../../support/collect-garbage.js';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
+import { openLevelEngines, writeBufferBytesFor } from '../../../../src/kv/storage/engine/index.ts';
+import { maxOpenFilesFor } from '../../../../src/kv/storage/engine/level-tuning.ts';
+import { collectGarbage } from '../../../support/collect-garbage.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
 
 const MIB = 1024 * 1024;
 const GIB = 1024 * MIB;

@@ -5,10 +5,10 @@
 import { randomBytes } from 'node:crypto';
 import { AbstractIterator } from 'abstract-level';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
-import type { EngineRow, StateEngine } from '../../../../src/raft/index.js';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
-import { ClassicLevel } from './level-class.js';
+import { openLevelEngines } from '../../../../src/kv/storage/engine/index.ts';
+import type { EngineRow, StateEngine } from '../../../../src/raft/index.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
+import { ClassicLevel } from './level-class.ts';
 
 describe('row versions', () => {
   const KEY = Buffer.from('k');

@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Level } from 'level';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
-import { type Db, liveTables } from '../../../../src/kv/storage/engine/level-binding.js';
-import { checkLiveTables } from '../../../../src/kv/storage/engine/live-table-check.js';
-import { checkTable } from '../../../../src/kv/storage/engine/recovery/table-check.js';
+import { type Db, liveTables } from '../../../../src/kv/storage/engine/level-binding.ts';
+import { checkLiveTables } from '../../../../src/kv/storage/engine/live-table-check.ts';
+import { checkTable } from '../../../../src/kv/storage/engine/recovery/table-check.ts';
 
 const CORRUPT = { code: 'ENGINE_CORRUPT' };
 const directory = mkdtempSync(join(tmpdir(), 'quorate-tables-'));

@@ -4,10 +4,10 @@
  */
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
-import type { EngineOp, EngineRow, EngineSnapshot, StateEngine } from '../../../../src/raft/index.js';
-import { SeededRandom } from '../../../../src/seeded-random.js';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
+import { openLevelEngines } from '../../../../src/kv/storage/engine/index.ts';
+import type { EngineOp, EngineRow, EngineSnapshot, StateEngine } from '../../../../src/raft/index.ts';
+import { SeededRandom } from '../../../../src/seeded-random.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
 
 const SECONDS = Number(process.env['ENGINE_SECONDS'] ?? 5);
 const KEYS = 300;

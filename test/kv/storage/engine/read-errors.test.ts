@@ -2,10 +2,10 @@
 import { readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
-import { SUSPECT } from '../../../../src/kv/storage/engine/recovery/table-check.js';
-import type { StateEngine } from '../../../../src/raft/index.js';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
+import { openLevelEngines } from '../../../../src/kv/storage/engine/index.ts';
+import { SUSPECT } from '../../../../src/kv/storage/engine/recovery/table-check.ts';
+import type { StateEngine } from '../../../../src/raft/index.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
 
 const key = Buffer.from('k');
 const range = { gte: key, lt: Buffer.from('l'), limit: 10, maxBytes: 1_024 };

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, it } from 'vitest';
-import { ReadWriteLock } from '../../../../src/kv/storage/engine/read-write-lock.js';
+import { ReadWriteLock } from '../../../../src/kv/storage/engine/read-write-lock.ts';
 
 it.each(['succeed', 'fail'])('alternates between reads and writes that %s', async (outcome) => {
   const lock = new ReadWriteLock();

@@ -2,10 +2,10 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
-import type { EngineSnapshot, StateEngine } from '../../../../src/raft/index.js';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
-import { ClassicLevel } from './level-class.js';
+import { openLevelEngines } from '../../../../src/kv/storage/engine/index.ts';
+import type { EngineSnapshot, StateEngine } from '../../../../src/raft/index.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
+import { ClassicLevel } from './level-class.ts';
 
 const MIB = 1024 * 1024;
 const ROWS = 1_536;

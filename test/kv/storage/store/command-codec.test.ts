@@ -1,7 +1,7 @@
 /** Round-trip and fuzz tests for the command and result codecs. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { Table } from '../../../../src/kv/storage/store/format/key-layout.js';
+import { Table } from '../../../../src/kv/storage/store/format/key-layout.ts';
 import {
   addsData,
   decodeCommand,
@@ -16,10 +16,10 @@ import {
   type KvResult,
   type LookupResult,
   setTimestamp,
-} from '../../../../src/kv/storage/store/index.js';
-import { normalizeSlots, SLOT_COUNT } from '../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, idempotencyOf, put } from './support/commands.js';
-import { Machine } from './support/machine.js';
+} from '../../../../src/kv/storage/store/index.ts';
+import { normalizeSlots, SLOT_COUNT } from '../../../../src/shardctrl/index.ts';
+import { del, EVERYTHING, idempotencyOf, put } from './support/commands.ts';
+import { Machine } from './support/machine.ts';
 
 const count = fc.maxSafeNat();
 const key = fc.uint8Array({ minLength: 1, maxLength: 40 }).map((bytes) => Buffer.from(bytes));
@@ -93,8 +93,8 @@ const command: fc.Arbitrary<KvCommand> = fc.oneof(
 );
 
 describe('command codec', () => {
-  it('round-trips commands with their latest timestamp', { tags: 'slow' }, () => {
-    fc.assert(
+  it('round-trips commands with their latest timestamp', { tags: 'slow' }, async () => {
+    await fc.assert(
       fc.property(command, count, count, (given, firstMs, timestampMs) => {
         const encoded = encodeCommand(given, firstMs);
         setTimestamp(encoded, timestampMs);
@@ -122,7 +122,7 @@ describe('command codec', () => {
         for (const [at, value] of changes) if (at < encoded.length) encoded[at] = value;
         return encoded.subarray(0, encoded.length - Math.max(0, cut - 25));
       });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(mutated, bytes), (data) => {
         const result = shard.applyBytes(data);
         expect(typeof result.kind).toBe('string');
@@ -172,14 +172,14 @@ describe('result codec', () => {
     for (const result of LOOKUPS) expect(decodeLookup(encodeLookup(result))).toEqual(result);
   });
 
-  it('decodes arbitrary bytes without throwing', { tags: 'slow' }, () => {
+  it('decodes arbitrary bytes without throwing', { tags: 'slow' }, async () => {
     const samples = [...RESULTS.map(encodeResult), ...LOOKUPS.map(encodeLookup)];
     const damaged = fc.tuple(fc.constantFrom(...samples), fc.nat(60), fc.nat(255)).map(([sample, at, value]) => {
       const changed = Buffer.from(sample);
       changed[at % changed.length] = value;
       return changed;
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(damaged, bytes), (data) => {
         expect(typeof decodeResult(data).kind).toBe('string');
         expect(typeof decodeLookup(data).kind).toBe('string');

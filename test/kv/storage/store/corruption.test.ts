@@ -1,11 +1,11 @@
 /** Flips bits in stored rows and checks that the state machine detects it. */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
-import { CorruptStateError } from '../../../../src/kv/api/format/corrupt-state-error.js';
-import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
-import type { ViewableRows } from '../../../../src/raft/index.js';
-import { del, EVERYTHING, idempotencyOf, put } from './support/commands.js';
-import { Machine } from './support/machine.js';
+import { CorruptStateError } from '../../../../src/kv/api/format/corrupt-state-error.ts';
+import { KvStateMachine } from '../../../../src/kv/storage/store/index.ts';
+import type { ViewableRows } from '../../../../src/raft/index.ts';
+import { del, EVERYTHING, idempotencyOf, put } from './support/commands.ts';
+import { Machine } from './support/machine.ts';
 
 const NOT_ROWS: ViewableRows = {
   get: () => undefined,

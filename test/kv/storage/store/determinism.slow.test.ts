@@ -1,12 +1,12 @@
 /** Property tests for replica determinism, digests and moves between two shards. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { encodeCommand, type KvCommand } from '../../../../src/kv/storage/store/index.js';
-import { slotOfKey } from '../../../../src/shardctrl/index.js';
-import { EVERYTHING, idempotencyOf, put } from './support/commands.js';
-import { Machine } from './support/machine.js';
-import { exportAll, importPages } from './support/moves.js';
-import { KEYS, type Step, step, TwoShards } from './support/two-shards.js';
+import { encodeCommand, type KvCommand } from '../../../../src/kv/storage/store/index.ts';
+import { slotOfKey } from '../../../../src/shardctrl/index.ts';
+import { EVERYTHING, idempotencyOf, put } from './support/commands.ts';
+import { Machine } from './support/machine.ts';
+import { exportAll, importPages } from './support/moves.ts';
+import { KEYS, type Step, step, TwoShards } from './support/two-shards.ts';
 
 async function play(steps: readonly Step[]): Promise<{ moves: number; installs: number }> {
   const world = new TwoShards();
@@ -42,7 +42,7 @@ describe('two shards with migration steps in random order', () => {
     let installs = 0;
     let moves = 0;
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { minLength: 40, maxLength: 160, size: 'max' }), async (steps) => {
+      fc.property(fc.array(step, { minLength: 40, maxLength: 160, size: 'max' }), async (steps) => {
         const played = await play(steps);
         installs += played.installs;
         moves += played.moves;
@@ -77,7 +77,7 @@ async function history(steps: readonly Step[]): Promise<{ readonly command: KvCo
 describe('replicas', () => {
   it('have equal state regardless of apply rounds and restarts', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(step, { minLength: 20, maxLength: 80, size: 'max' }),
         fc.array(fc.integer({ min: 1, max: 7 }), { minLength: 5, maxLength: 5 }),
         async (steps, rounds) => {
@@ -135,7 +135,7 @@ describe('replicas', () => {
 describe('the digest', () => {
   it('depends only on contents and adds up over disjoint slots', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 60, size: 'max' }), async (steps) => {
+      fc.property(fc.array(step, { minLength: 5, maxLength: 60, size: 'max' }), async (steps) => {
         const world = new TwoShards();
         await world.start();
         for (const one of steps) {

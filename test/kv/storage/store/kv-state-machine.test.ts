@@ -1,11 +1,11 @@
 /** Tests the queries of the shard state machine. */
 import { describe, expect, it } from 'vitest';
-import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
-import { type SlotRanges, SlotState, slotOfKey } from '../../../../src/shardctrl/index.js';
-import { del, idempotencyOf, put } from './support/commands.js';
-import { A, B, shardAfter } from './support/few-slots.js';
-import { Machine } from './support/machine.js';
-import { keysIn } from './support/moves.js';
+import { KvStateMachine } from '../../../../src/kv/storage/store/index.ts';
+import { type SlotRanges, SlotState, slotOfKey } from '../../../../src/shardctrl/index.ts';
+import { del, idempotencyOf, put } from './support/commands.ts';
+import { A, B, shardAfter } from './support/few-slots.ts';
+import { Machine } from './support/machine.ts';
+import { keysIn } from './support/moves.ts';
 
 const OWNED: SlotRanges = [
   [0, 4_999],

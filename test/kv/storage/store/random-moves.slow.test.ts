@@ -1,7 +1,7 @@
 /** Runs random writes and concurrent moves on three replicated shards against a client model. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { type Counts, RandomShards } from './support/random-shards.js';
+import { type Counts, RandomShards } from './support/random-shards.ts';
 
 const STEPS = 500;
 const STEPS_PER_CHECK = 100;
@@ -25,7 +25,7 @@ describe('three shards that move slots back and forth while clients write', () =
   it('match the client model, keep replicas equal and leave no data behind', async () => {
     const total: Counts = { given: 0, aborted: 0, expired: 0 };
     await fc.assert(
-      fc.asyncProperty(seeds, async (seed) => {
+      fc.property(seeds, async (seed) => {
         const counts = await run(seed);
         for (const what of ['given', 'aborted', 'expired'] as const) total[what] += counts[what];
       }),

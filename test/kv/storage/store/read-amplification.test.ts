@@ -1,9 +1,9 @@
 /** Tests how much data exports and lists read from the engine. */
 import { describe, expect, it, vi } from 'vitest';
-import { type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
-import { EVERYTHING, put } from './support/commands.js';
-import { Machine } from './support/machine.js';
-import { exportSince, freeze, importPages, install } from './support/moves.js';
+import { type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.ts';
+import { EVERYTHING, put } from './support/commands.ts';
+import { Machine } from './support/machine.ts';
+import { exportSince, freeze, importPages, install } from './support/moves.ts';
 
 const slot = slotOfKey(Buffer.from('{user}'));
 const SLOTS: SlotRanges = [[slot, slot]];

@@ -1,6 +1,6 @@
 /** Pins the commands of each released feature level. A node of that release stops on any other command in its log. */
 import { expect, it } from 'vitest';
-import { definitionOfTag } from '../../../../src/kv/storage/store/registry.js';
+import { definitionOfTag } from '../../../../src/kv/storage/store/registry.ts';
 
 /** Never add a command to a level that has been released. See docs/design/upgrades.md. */
 const COMMANDS_BY_LEVEL = {

@@ -1,7 +1,7 @@
 import { expect, it, vi } from 'vitest';
-import { EVENTS_KEPT } from '../../../../src/kv/api/limits/cluster-limits.js';
-import { EventLog, mergeEvents } from '../../../../src/kv/telemetry/monitor/event-log.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { EVENTS_KEPT } from '../../../../src/kv/api/limits/cluster-limits.ts';
+import { EventLog, mergeEvents } from '../../../../src/kv/telemetry/monitor/event-log.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
 
 const clock = new SimClock(new SimScheduler());
 

@@ -1,8 +1,8 @@
 /** One node's record of client latency around plans. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { LatencyHistogram } from '../../../../src/kv/cluster/throttle/latency-histogram.js';
-import { PlanLatency, type PlanPeriod, sumLatencies } from '../../../../src/kv/telemetry/monitor/plan-latency.js';
+import { LatencyHistogram } from '../../../../src/kv/cluster/throttle/latency-histogram.ts';
+import { PlanLatency, type PlanPeriod, sumLatencies } from '../../../../src/kv/telemetry/monitor/plan-latency.ts';
 
 function nodeStartedAt(startMs: number) {
   let nowMs = startMs;
@@ -18,8 +18,8 @@ function nodeStartedAt(startMs: number) {
 
 const plan = (createdMs: number, endedMs: number | null = null, id = 'p1') => ({ id, createdMs, endedMs });
 
-it('reports a p99 that is never too low and at most 10 % too high', () => {
-  fc.assert(
+it('reports a p99 that is never too low and at most 10 % too high', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.integer({ min: 1, max: 999 }), { minLength: 1, maxLength: 500, size: 'max' }), (values) => {
       const histogram = new LatencyHistogram();
       for (const value of values) histogram.record(value);

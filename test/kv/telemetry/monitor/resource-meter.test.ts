@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { ResourceMeter } from '../../../../src/kv/telemetry/monitor/resource-meter.js';
-import { DurationHistogram } from '../../../../src/raft/index.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { ResourceMeter } from '../../../../src/kv/telemetry/monitor/resource-meter.ts';
+import { DurationHistogram } from '../../../../src/raft/index.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
 
 it('reports the CPU use and the syncs of the last 10 s only', async () => {
   const scheduler = new SimScheduler();

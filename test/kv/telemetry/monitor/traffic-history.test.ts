@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { NO_TRAFFIC } from '../../../../src/kv/telemetry/monitor/traffic.js';
-import { TrafficHistory } from '../../../../src/kv/telemetry/monitor/traffic-history.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { NO_TRAFFIC } from '../../../../src/kv/telemetry/monitor/traffic.ts';
+import { TrafficHistory } from '../../../../src/kv/telemetry/monitor/traffic-history.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
 
 it('stays bounded over time, and when the clock is set back', async () => {
   const scheduler = new SimScheduler();

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
-import { warnOnTwoReplicas } from '../../../../src/kv/telemetry/monitor/two-replica-warning.js';
-import { mapOf } from '../../../shardctrl/support/map-of.js';
+import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.ts';
+import { warnOnTwoReplicas } from '../../../../src/kv/telemetry/monitor/two-replica-warning.ts';
+import { mapOf } from '../../../shardctrl/support/map-of.ts';
 
 const FOUR = ['n1', 'n2', 'n3', 'n4'];
 

@@ -3,9 +3,9 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { S3Target } from '../../../../src/kv/tools/backup/archive/s3-target.js';
-import { CredentialsError } from '../../../../src/kv/tools/backup/archive/target.js';
-import { awsStandIn, sendError } from './aws-stand-in.js';
+import { S3Target } from '../../../../src/kv/tools/backup/archive/s3-target.ts';
+import { CredentialsError } from '../../../../src/kv/tools/backup/archive/target.ts';
+import { awsStandIn, sendError } from './aws-stand-in.ts';
 
 const HOUR_MS = 3_600_000;
 

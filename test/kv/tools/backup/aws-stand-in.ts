@@ -4,7 +4,7 @@ import { createServer, type RequestListener, type ServerResponse } from 'node:ht
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { onTestFinished, vi } from 'vitest';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
 
 export const sendError = (response: ServerResponse, status: number, code: string): void =>
   void response.writeHead(status).end(`<Error><Code>${code}</Code><Message>${code} happened</Message></Error>`);

@@ -1,13 +1,13 @@
 import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it, vi } from 'vitest';
-import { encodeRemoval } from '../../../../src/kv/api/format/page-codec.js';
-import { keyLog, prefixLog } from '../../../../src/kv/tools/backup/points/change-log.js';
-import { RestorePoints } from '../../../../src/kv/tools/backup/points/restore-points.js';
-import { writeLongChain } from '../../../support/long-chain.js';
-import { recordsOf } from '../../../support/sim-follow.js';
-import { MemoryTarget } from './memory-target.js';
-import { keyRecord } from './sample-backup.js';
-import { samplePoints } from './sample-points.js';
+import { encodeRemoval } from '../../../../src/kv/api/format/page-codec.ts';
+import { keyLog, prefixLog } from '../../../../src/kv/tools/backup/points/change-log.ts';
+import { RestorePoints } from '../../../../src/kv/tools/backup/points/restore-points.ts';
+import { writeLongChain } from '../../../support/long-chain.ts';
+import { recordsOf } from '../../../support/sim-follow.ts';
+import { MemoryTarget } from './memory-target.ts';
+import { keyRecord } from './sample-backup.ts';
+import { samplePoints } from './sample-points.ts';
 
 const put = (key: string, revision: number) => keyRecord(key, 0, { revision, value: Buffer.from(`v${revision}`) });
 const del = (key: string, revision: number) => encodeRemoval(Buffer.from(key), '', revision);

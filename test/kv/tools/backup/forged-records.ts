@@ -1,9 +1,9 @@
 /** Records with valid checksums that no request could have stored. */
 
-import { leaseKey, membersKey, queueKey } from '../../../../src/kv/api/format/lease-codec.js';
-import { encodeRemoval, type PageRecord } from '../../../../src/kv/api/format/page-codec.js';
-import { MAX_VALUE_BYTES } from '../../../../src/kv/api/limits/cluster-limits.js';
-import { idempotencyRecord, keyRecord } from './sample-backup.js';
+import { leaseKey, membersKey, queueKey } from '../../../../src/kv/api/format/lease-codec.ts';
+import { encodeRemoval, type PageRecord } from '../../../../src/kv/api/format/page-codec.ts';
+import { MAX_VALUE_BYTES } from '../../../../src/kv/api/limits/cluster-limits.ts';
+import { idempotencyRecord, keyRecord } from './sample-backup.ts';
 
 const LEASE = '1'.repeat(32);
 const replaying = (result: object) => () => idempotencyRecord('k', 'once', 9e15, result);

@@ -3,19 +3,19 @@ import { execFileSync } from 'node:child_process';
 import { mkdirSync, renameSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { joinRecords } from '../../../../src/kv/api/format/backup-page.js';
-import { BackupReader } from '../../../../src/kv/tools/backup/archive/backup-reader.js';
-import { sha256 } from '../../../../src/kv/tools/backup/archive/cipher.js';
-import { MANIFEST_FILE } from '../../../../src/kv/tools/backup/archive/manifest.js';
-import { openTarget } from '../../../../src/kv/tools/backup/archive/open-target.js';
-import { BackupError, MAX_FILE_BYTES, type Target } from '../../../../src/kv/tools/backup/archive/target.js';
-import { needsPosix } from '../../../support/platform.js';
-import { temporaryDirectory } from '../../../support/temporary-directory.js';
-import { FORGED_RECORDS } from './forged-records.js';
-import { MemoryTarget } from './memory-target.js';
-import { keyRecord, keyRecords, writeBackup } from './sample-backup.js';
+import { joinRecords } from '../../../../src/kv/api/format/backup-page.ts';
+import { BackupReader } from '../../../../src/kv/tools/backup/archive/backup-reader.ts';
+import { sha256 } from '../../../../src/kv/tools/backup/archive/cipher.ts';
+import { MANIFEST_FILE } from '../../../../src/kv/tools/backup/archive/manifest.ts';
+import { openTarget } from '../../../../src/kv/tools/backup/archive/open-target.ts';
+import { BackupError, MAX_FILE_BYTES, type Target } from '../../../../src/kv/tools/backup/archive/target.ts';
+import { needsPosix } from '../../../support/platform.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
+import { FORGED_RECORDS } from './forged-records.ts';
+import { MemoryTarget } from './memory-target.ts';
+import { keyRecord, keyRecords, writeBackup } from './sample-backup.ts';
 
 const ROLE = { name: 'app', grants: [{ prefix: 'app/', access: 'read' }] } as const;
 const TOKEN = { hash: 'a'.repeat(64), name: 'web', roles: ['app'], created_ms: 1, expires_ms: null };
@@ -103,7 +103,7 @@ it('rejects any changed field with a BackupError, or returns a manifest without 
       : [at];
   const paths = pathsOf(manifestOf(original), []).filter(([first]) => first !== undefined && first !== 'sha256');
   const extremes = fc.constantFrom(-1, 2 ** 32, 2 ** 53, 1e308, ESCAPE, '../x', { toString: 0, polluted: true }, [[]]);
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.constantFrom(...paths),
     fc.oneof(extremes, fc.jsonValue({ maxDepth: 2 })),
     async (path, value) => {

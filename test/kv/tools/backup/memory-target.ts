@@ -1,5 +1,5 @@
 /** A backup target in memory. */
-import type { Folder, Storage } from '../../../../src/kv/tools/backup/archive/target.js';
+import type { Folder, Storage } from '../../../../src/kv/tools/backup/archive/target.ts';
 
 export class MemoryTarget implements Storage {
   readonly location = 'memory';

@@ -1,9 +1,9 @@
 import { expect, it, vi } from 'vitest';
-import type { AccessSnapshot } from '../../../../src/kv/api/admin/roles-and-tokens.js';
-import { sha256 } from '../../../../src/kv/tools/backup/archive/cipher.js';
-import { StorageError } from '../../../../src/kv/tools/backup/archive/target.js';
-import { remainingAccess } from '../../../../src/kv/tools/backup/restore-access.js';
-import { type SamplePoint, samplePoints } from './sample-points.js';
+import type { AccessSnapshot } from '../../../../src/kv/api/admin/roles-and-tokens.ts';
+import { sha256 } from '../../../../src/kv/tools/backup/archive/cipher.ts';
+import { StorageError } from '../../../../src/kv/tools/backup/archive/target.ts';
+import { remainingAccess } from '../../../../src/kv/tools/backup/restore-access.ts';
+import { type SamplePoint, samplePoints } from './sample-points.ts';
 
 const FIRST = { order: 0, cluster_id: 'a' };
 const token = (name: string, roles = ['admin']) => ({

@@ -1,9 +1,9 @@
 /** The retries and errors of the S3 target, against a scripted server. */
 import type { ServerResponse } from 'node:http';
 import { expect, it } from 'vitest';
-import { S3Target } from '../../../../src/kv/tools/backup/archive/s3-target.js';
-import { MAX_FILE_BYTES } from '../../../../src/kv/tools/backup/archive/target.js';
-import { awsStandIn, sendError } from './aws-stand-in.js';
+import { S3Target } from '../../../../src/kv/tools/backup/archive/s3-target.ts';
+import { MAX_FILE_BYTES } from '../../../../src/kv/tools/backup/archive/target.ts';
+import { awsStandIn, sendError } from './aws-stand-in.ts';
 
 async function scriptedTarget(script: ((response: ServerResponse) => void)[]): Promise<S3Target> {
   await awsStandIn((_, response) => script.shift()!(response));

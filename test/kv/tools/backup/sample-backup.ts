@@ -1,17 +1,17 @@
 /** Writes backups with given records, without a cluster. */
 
-import { decodeStoredItem, joinRecords, RecordTally } from '../../../../src/kv/api/format/backup-page.js';
+import { decodeStoredItem, joinRecords, RecordTally } from '../../../../src/kv/api/format/backup-page.ts';
 import {
   encodeIdempotency,
   idempotencyId,
   type RecordedResult,
-} from '../../../../src/kv/api/format/idempotency-codec.js';
-import { encodePageRecord, PageKind, type PageRecord } from '../../../../src/kv/api/format/page-codec.js';
-import { encodeRecord } from '../../../../src/kv/api/format/record-codec.js';
-import { BackupWriter } from '../../../../src/kv/tools/backup/archive/backup-writer.js';
-import type { Manifest } from '../../../../src/kv/tools/backup/archive/manifest.js';
-import type { Target } from '../../../../src/kv/tools/backup/archive/target.js';
-import { ALL_SLOTS, slotOfKey } from '../../../../src/shardctrl/index.js';
+} from '../../../../src/kv/api/format/idempotency-codec.ts';
+import { encodePageRecord, PageKind, type PageRecord } from '../../../../src/kv/api/format/page-codec.ts';
+import { encodeRecord } from '../../../../src/kv/api/format/record-codec.ts';
+import { BackupWriter } from '../../../../src/kv/tools/backup/archive/backup-writer.ts';
+import type { Manifest } from '../../../../src/kv/tools/backup/archive/manifest.ts';
+import type { Target } from '../../../../src/kv/tools/backup/archive/target.ts';
+import { ALL_SLOTS, slotOfKey } from '../../../../src/shardctrl/index.ts';
 
 interface Overrides {
   readonly contentType?: string;

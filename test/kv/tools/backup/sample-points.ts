@@ -1,18 +1,18 @@
 /** Writes restore points with given changes, without a cluster. Point `n` has the Unix time of `n` seconds. */
-import { decodeStoredItem, joinRecords, RecordTally } from '../../../../src/kv/api/format/backup-page.js';
-import type { PageRecord } from '../../../../src/kv/api/format/page-codec.js';
-import { BackupWriter } from '../../../../src/kv/tools/backup/archive/backup-writer.js';
-import type { Manifest } from '../../../../src/kv/tools/backup/archive/manifest.js';
-import { folderOf, type Storage } from '../../../../src/kv/tools/backup/archive/target.js';
+import { decodeStoredItem, joinRecords, RecordTally } from '../../../../src/kv/api/format/backup-page.ts';
+import type { PageRecord } from '../../../../src/kv/api/format/page-codec.ts';
+import { BackupWriter } from '../../../../src/kv/tools/backup/archive/backup-writer.ts';
+import type { Manifest } from '../../../../src/kv/tools/backup/archive/manifest.ts';
+import { folderOf, type Storage } from '../../../../src/kv/tools/backup/archive/target.ts';
 import {
   baseFolder,
   encodePoint,
   pointFolder,
   type StoredPoint,
-} from '../../../../src/kv/tools/backup/points/point-file.js';
-import { RestorePoints } from '../../../../src/kv/tools/backup/points/restore-points.js';
-import { ALL_SLOTS } from '../../../../src/shardctrl/index.js';
-import { MemoryTarget } from './memory-target.js';
+} from '../../../../src/kv/tools/backup/points/point-file.ts';
+import { RestorePoints } from '../../../../src/kv/tools/backup/points/restore-points.ts';
+import { ALL_SLOTS } from '../../../../src/shardctrl/index.ts';
+import { MemoryTarget } from './memory-target.ts';
 
 export interface SamplePoint {
   readonly changes?: readonly PageRecord[];

@@ -4,7 +4,7 @@ import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { expect, it, onTestFinished } from 'vitest';
-import { HttpPool } from '../../../../src/kv/tools/bench/http-pool.js';
+import { HttpPool } from '../../../../src/kv/tools/bench/http-pool.ts';
 
 const GET = { method: 'GET', path: '/v1/kv/a' } as const;
 

@@ -1,8 +1,8 @@
 /** The schedule, the percentiles and the bottleneck of `quorate bench`, in simulated time. */
 import { expect, it } from 'vitest';
-import { summaryNotes } from '../../../../src/kv/cli/commands/bench/report.js';
-import { type Figures, Measurement, type Schedule } from '../../../../src/kv/tools/bench/measurement.js';
-import { SimScheduler } from '../../../support/clock.js';
+import { summaryNotes } from '../../../../src/kv/cli/commands/bench/report.ts';
+import { type Figures, Measurement, type Schedule } from '../../../../src/kv/tools/bench/measurement.ts';
+import { SimScheduler } from '../../../support/clock.ts';
 
 interface Scenario extends Partial<Schedule> {
   /** The time of the response to a request. Default: 2 ms later. */

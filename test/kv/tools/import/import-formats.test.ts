@@ -1,8 +1,8 @@
 /** Parsing of import input, split into chunks of one byte. */
 import { Readable } from 'node:stream';
 import { describe, expect, it } from 'vitest';
-import { readEtcd, readEtcdTtls, readJsonLines } from '../../../../src/kv/tools/import/import-formats.js';
-import { SkippedKeys } from '../../../../src/kv/tools/import/skipped-keys.js';
+import { readEtcd, readEtcdTtls, readJsonLines } from '../../../../src/kv/tools/import/import-formats.ts';
+import { SkippedKeys } from '../../../../src/kv/tools/import/skipped-keys.ts';
 
 const bytesOf = (text: string | Buffer) => Readable.from([...Buffer.from(text)].map((byte) => Buffer.of(byte)));
 

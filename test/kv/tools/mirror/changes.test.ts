@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { encodeRemoval, nameOfPageRecord, revisionOfPageRecord } from '../../../../src/kv/api/format/page-codec.js';
-import { decodeSet, encodeSet, inSets } from '../../../../src/kv/tools/mirror/change-set.js';
-import { newestLast } from '../../../../src/kv/tools/mirror/point-changes.js';
+import { encodeRemoval, nameOfPageRecord, revisionOfPageRecord } from '../../../../src/kv/api/format/page-codec.ts';
+import { decodeSet, encodeSet, inSets } from '../../../../src/kv/tools/mirror/change-set.ts';
+import { newestLast } from '../../../../src/kv/tools/mirror/point-changes.ts';
 
 const PUT = { key: Buffer.from('a/1'), value: Buffer.of(0, 0xff), contentType: 'a/b', expiresAtMs: 5 };
 

@@ -1,8 +1,8 @@
 /** Unit tests for campaigns, votes and pre-votes on a single core. */
 import { describe, expect, it } from 'vitest';
-import { index, MessageType, RaftCore, term } from '../../../../src/raft/core/index.js';
-import { confOf } from '../random-cluster.js';
-import { entry, leader, message, options } from '../single-core.js';
+import { index, MessageType, RaftCore, term } from '../../../../src/raft/core/index.ts';
+import { confOf } from '../random-cluster.ts';
+import { entry, leader, message, options } from '../single-core.ts';
 
 const voteResponse = (from: number, atTerm: number, reject = false) =>
   message(MessageType.VoteResponse, from, atTerm, { reject });

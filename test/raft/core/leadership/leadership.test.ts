@@ -1,8 +1,8 @@
 /** Unit tests for a leader's tracking of member activity, quorum confirmation and transfers. */
 import { describe, expect, it } from 'vitest';
-import { index, MessageType, RaftCore } from '../../../../src/raft/core/index.js';
-import { confOf } from '../random-cluster.js';
-import { leader, message, options } from '../single-core.js';
+import { index, MessageType, RaftCore } from '../../../../src/raft/core/index.ts';
+import { confOf } from '../random-cluster.ts';
+import { leader, message, options } from '../single-core.ts';
 
 describe('a member that is silent for an election timeout', () => {
   it('is inactive until its next response', () => {

@@ -1,9 +1,9 @@
 /** Tests `LogView` and `Inflights` against simple array models. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { type Entry, EntryKind, index, term } from '../../../../src/raft/core/index.js';
-import { entryBytes, LogView } from '../../../../src/raft/core/log/log-view.js';
-import { Inflights } from '../../../../src/raft/core/replication/inflights.js';
+import { type Entry, EntryKind, index, term } from '../../../../src/raft/core/index.ts';
+import { entryBytes, LogView } from '../../../../src/raft/core/log/log-view.ts';
+import { Inflights } from '../../../../src/raft/core/replication/inflights.ts';
 
 const RUNS = { seed: 13, numRuns: 300 };
 
@@ -90,8 +90,8 @@ function compare(log: LogView, model: Model): void {
 }
 
 describe('LogView', () => {
-  it('matches the model after random operations', { tags: 'slow' }, () => {
-    fc.assert(
+  it('matches the model after random operations', { tags: 'slow' }, async () => {
+    await fc.assert(
       fc.property(fc.array(op, { maxLength: 120, size: 'max' }), (ops) => {
         const log = empty();
         const model = new Model();
@@ -154,11 +154,11 @@ describe('LogView', () => {
 });
 
 describe('Inflights', { tags: 'slow' }, () => {
-  it('counts messages and bytes, and is freed from the front', () => {
+  it('counts messages and bytes, and is freed from the front', async () => {
     const limits = fc.constantFrom([8, 200] as const, [200, 20_000] as const);
     const sizes = fc.constantFrom(0, 10, 20, 50);
     const freed = fc.constantFrom(0, 0, 1, 1, 1, 2);
-    fc.assert(
+    await fc.assert(
       fc.property(
         limits,
         fc.array(fc.tuple(sizes, freed), { maxLength: 400, size: 'max' }),

@@ -1,9 +1,9 @@
 /** Tests that packing applied entries does not change a log's content. */
 import assert from 'node:assert/strict';
 import { it } from 'vitest';
-import { entryBytes, LogView } from '../../../../src/raft/core/log/log-view.js';
-import { type Entry, EntryKind, index, term } from '../../../../src/raft/index.js';
-import { SeededRandom } from '../../../../src/seeded-random.js';
+import { entryBytes, LogView } from '../../../../src/raft/core/log/log-view.ts';
+import { type Entry, EntryKind, index, term } from '../../../../src/raft/index.ts';
+import { SeededRandom } from '../../../../src/seeded-random.ts';
 
 it('returns the appended entries across applying and compaction', () => {
   const random = new SeededRandom(1);

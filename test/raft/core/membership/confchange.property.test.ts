@@ -1,5 +1,5 @@
 /** Property tests for configuration changes and their encoding. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   type ConfChange,
@@ -7,9 +7,9 @@ import {
   type ConfState,
   decodeConfChange,
   encodeConfChange,
-} from '../../../../src/raft/core/index.js';
-import { nextConf } from '../../../../src/raft/core/membership/confchange.js';
-import { confOf } from '../random-cluster.js';
+} from '../../../../src/raft/core/index.ts';
+import { nextConf } from '../../../../src/raft/core/membership/confchange.ts';
+import { confOf } from '../random-cluster.ts';
 
 const RUNS = { seed: 11, numRuns: 500 };
 const member = fc.integer({ min: 1, max: 7 }).map((id) => ({ id, node: `n${id}` }));
@@ -40,8 +40,8 @@ function checkConf(conf: ConfState): void {
 }
 
 describe('membership changes', () => {
-  it('keep configurations valid and change at most one voter directly', { tags: 'slow' }, () => {
-    fc.assert(
+  it('keep configurations valid and change at most one voter directly', { tags: 'slow' }, async () => {
+    await fc.assert(
       fc.property(fc.array(change, { maxLength: 12 }), (changes) => {
         let conf = confOf([1, 2, 3]);
         for (const one of changes) {
@@ -115,8 +115,8 @@ describe('membership changes', () => {
 });
 
 describe('membership change codec', () => {
-  it('round-trips', () => {
-    fc.assert(
+  it('round-trips', async () => {
+    await fc.assert(
       fc.property(change, (one) => {
         expect(decodeConfChange(encodeConfChange(one))).toEqual(one);
       }),

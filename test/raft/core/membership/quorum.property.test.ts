@@ -1,7 +1,7 @@
 /** Tests quorum arithmetic against brute-force counting. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { committedIndex, voteResult } from '../../../../src/raft/core/membership/quorum.js';
+import { committedIndex, voteResult } from '../../../../src/raft/core/membership/quorum.ts';
 
 const RUNS = { seed: 7, numRuns: 500 };
 const ids = fc.uniqueArray(fc.integer({ min: 1, max: 9 }), { minLength: 1, maxLength: 7 });
@@ -13,8 +13,8 @@ const members = (list: readonly number[]) => list.map((id) => ({ id, node: `n${i
 const majority = (count: number, of: number): boolean => count > Math.floor(of / 2);
 
 describe('quorum', () => {
-  it('the committed index is the highest that a majority of each half has reached', () => {
-    fc.assert(
+  it('the committed index is the highest that a majority of each half has reached', async () => {
+    await fc.assert(
       fc.property(ids, maybeIds, matches, (voters, outgoing, match) => {
         const reached = (half: readonly number[], index: number): boolean =>
           half.length === 0 || majority(half.filter((id) => match[id]! >= index).length, half.length);
@@ -28,8 +28,8 @@ describe('quorum', () => {
     );
   });
 
-  it('an election is pending until further votes cannot change it', () => {
-    fc.assert(
+  it('an election is pending until further votes cannot change it', async () => {
+    await fc.assert(
       fc.property(ids, maybeIds, answers, (voters, outgoing, answer) => {
         const votes = new Map(answer.flatMap((vote, id) => (vote === null ? [] : [[id, vote] as const])));
         const wins = (vote: (id: number) => boolean): boolean =>
@@ -43,8 +43,8 @@ describe('quorum', () => {
     );
   });
 
-  it('any two majorities of a configuration intersect', () => {
-    fc.assert(
+  it('any two majorities of a configuration intersect', async () => {
+    await fc.assert(
       fc.property(ids, maybeIds, answers, (voters, outgoing, answer) => {
         const yes = new Map(answer.map((vote, id) => [id, vote === true] as const));
         const no = new Map(answer.map((vote, id) => [id, vote !== true] as const));

@@ -11,9 +11,9 @@ import {
   MessageType,
   RaftCore,
   term,
-} from '../../../../src/raft/core/index.js';
-import { confOf } from '../random-cluster.js';
-import { entry, leader, message, options } from '../single-core.js';
+} from '../../../../src/raft/core/index.ts';
+import { confOf } from '../random-cluster.ts';
+import { entry, leader, message, options } from '../single-core.ts';
 
 const LOG = [entry(1, 1), entry(2, 2), entry(3, 2, 'a'), entry(4, 2, 'b')];
 

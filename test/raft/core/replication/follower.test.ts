@@ -1,8 +1,8 @@
 /** Unit tests for a follower's handling of snapshots and of stale or malformed messages. */
 import { describe, expect, it } from 'vitest';
-import { index, MessageType, RaftCore, type SnapshotMeta, term } from '../../../../src/raft/core/index.js';
-import { confOf } from '../random-cluster.js';
-import { message, options } from '../single-core.js';
+import { index, MessageType, RaftCore, type SnapshotMeta, term } from '../../../../src/raft/core/index.ts';
+import { confOf } from '../random-cluster.ts';
+import { message, options } from '../single-core.ts';
 
 const snapshotOf = (more: Partial<SnapshotMeta> = {}): SnapshotMeta => ({
   index: index(5),

@@ -1,8 +1,8 @@
 /** Unit tests for a leader's handling of follower responses, especially delayed ones. */
 import { describe, expect, it } from 'vitest';
-import { index, type Message, MessageType, RaftCore, term } from '../../../../src/raft/core/index.js';
-import { confOf } from '../random-cluster.js';
-import { entry, leader, message, options } from '../single-core.js';
+import { index, type Message, MessageType, RaftCore, term } from '../../../../src/raft/core/index.ts';
+import { confOf } from '../random-cluster.ts';
+import { entry, leader, message, options } from '../single-core.ts';
 
 const accepts = (from: number, upTo: number, atTerm = 1): Message =>
   message(MessageType.AppendResponse, from, atTerm, { matchIndex: index(upTo) });

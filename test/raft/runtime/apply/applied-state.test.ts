@@ -1,13 +1,13 @@
 /** Tests the write buffer between a state machine and its engine. */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { type ConfState, type EngineSnapshot, index, type StateEngine, term } from '../../../../src/raft/index.js';
-import { type AppliedMeta, AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
-import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
-import { SeededRandom } from '../../../../src/seeded-random.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { SimEngines } from '../../../support/engine/sim-engine.js';
+import { type ConfState, type EngineSnapshot, index, type StateEngine, term } from '../../../../src/raft/index.ts';
+import { type AppliedMeta, AppliedState } from '../../../../src/raft/runtime/apply/applied-state.ts';
+import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.ts';
+import { SeededRandom } from '../../../../src/seeded-random.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { SimEngines } from '../../../support/engine/sim-engine.ts';
 
 const CONF: ConfState = {
   voters: [{ id: 1, node: 'n1' }],
@@ -38,7 +38,7 @@ class Fixture {
 
   async run<T>(promise: Promise<T>): Promise<T> {
     let settled = false;
-    promise.finally(() => {
+    void promise.finally(() => {
       settled = true;
     });
     await this.scheduler.runWhile(() => !settled);
@@ -62,7 +62,7 @@ function expectRows(state: AppliedState, model: Model): void {
 describe('AppliedState', () => {
   it('reads its own writes and recovers a prefix of whole rounds after a crash', { tags: 'slow' }, async () => {
     await fc.assert(
-      fc.asyncProperty(fc.integer(), async (seed) => {
+      fc.property(fc.integer(), async (seed) => {
         const fixture = new Fixture(seed);
         const { random } = fixture;
         let history: Model[] = [new Map()];
@@ -100,7 +100,7 @@ describe('AppliedState', () => {
 
   it('takes each view at the round that requested it', { tags: 'slow' }, async () => {
     await fc.assert(
-      fc.asyncProperty(fc.integer(), async (seed) => {
+      fc.property(fc.integer(), async (seed) => {
         const fixture = new Fixture(seed);
         const { random } = fixture;
         const { state } = await fixture.open();

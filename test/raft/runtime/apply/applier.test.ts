@@ -1,10 +1,10 @@
 /** Tests when the applier loads rows, with a machine whose loads take one turn of the event loop. */
 import { setImmediate as turn } from 'node:timers/promises';
 import { expect, it } from 'vitest';
-import { type Entry, EntryKind, index, term } from '../../../../src/raft/index.js';
-import { Applier } from '../../../../src/raft/runtime/apply/applier.js';
-import { PendingProposals } from '../../../../src/raft/runtime/apply/pending-proposals.js';
-import { RaftStats } from '../../../../src/raft/runtime/context/raft-stats.js';
+import { type Entry, EntryKind, index, term } from '../../../../src/raft/index.ts';
+import { Applier } from '../../../../src/raft/runtime/apply/applier.ts';
+import { PendingProposals } from '../../../../src/raft/runtime/apply/pending-proposals.ts';
+import { RaftStats } from '../../../../src/raft/runtime/context/raft-stats.ts';
 
 const DATA = Buffer.alloc(100_000);
 const entriesFrom = (first: number, length: number): Entry[] =>

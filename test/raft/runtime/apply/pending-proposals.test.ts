@@ -1,9 +1,9 @@
 /** Tests how committed entries complete waiting proposals. */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { index, term } from '../../../../src/raft/core/index.js';
-import { PendingProposals } from '../../../../src/raft/runtime/apply/pending-proposals.js';
+import { index, term } from '../../../../src/raft/core/index.ts';
+import { PendingProposals } from '../../../../src/raft/runtime/apply/pending-proposals.ts';
 
 /** Creates waiters and records their outcomes. */
 class Waiters {
@@ -65,7 +65,7 @@ describe('PendingProposals', () => {
     expect(waiters.answers).toEqual(['unknown', 'unknown', 'applied r7']);
   });
 
-  it('completes each proposal exactly once', { tags: 'slow' }, () => {
+  it('completes each proposal exactly once', { tags: 'slow' }, async () => {
     const step = fc.oneof(
       {
         weight: 5,
@@ -80,7 +80,7 @@ describe('PendingProposals', () => {
         arbitrary: fc.record({ kind: fc.constant('depose' as const), count: fc.integer({ min: 0, max: 5 }) }),
       },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 100, size: 'max' }), (steps) => {
         const waiters = new Waiters();
         const pending = new PendingProposals();

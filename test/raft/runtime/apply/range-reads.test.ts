@@ -1,12 +1,12 @@
 /** Compares ranges read from the write buffer, the range cache and the engine with a model. */
 import { describe, expect, it, vi } from 'vitest';
-import { type EngineRange, type EngineRow, index, term } from '../../../../src/raft/index.js';
-import { type AppliedMeta, AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
-import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
-import { takeRange } from '../../../../src/raft/sorted-rows.js';
-import { SeededRandom } from '../../../../src/seeded-random.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { SimEngines } from '../../../support/engine/sim-engine.js';
+import { type EngineRange, type EngineRow, index, term } from '../../../../src/raft/index.ts';
+import { type AppliedMeta, AppliedState } from '../../../../src/raft/runtime/apply/applied-state.ts';
+import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.ts';
+import { takeRange } from '../../../../src/raft/sorted-rows.ts';
+import { SeededRandom } from '../../../../src/seeded-random.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { SimEngines } from '../../../support/engine/sim-engine.ts';
 
 const CONF = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
 const metaAt = (i: number): AppliedMeta => ({ index: index(i), term: term(1), conf: CONF });

@@ -1,8 +1,8 @@
 /** Tests the node-wide row cache. */
 import assert from 'node:assert/strict';
 import { expect, it } from 'vitest';
-import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
-import { SeededRandom } from '../../../../src/seeded-random.js';
+import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.ts';
+import { SeededRandom } from '../../../../src/seeded-random.ts';
 
 const key = (name: string): Buffer => Buffer.from(name);
 const A = key('a');

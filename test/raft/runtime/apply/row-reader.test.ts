@@ -1,9 +1,9 @@
 /** Tests loading rows from an engine whose reads complete only when the test allows. */
 import { setImmediate as turn } from 'node:timers/promises';
 import { expect, it, vi } from 'vitest';
-import { isUnreadable, type StateEngine } from '../../../../src/raft/index.js';
-import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
-import { RowReader } from '../../../../src/raft/runtime/apply/row-reader.js';
+import { isUnreadable, type StateEngine } from '../../../../src/raft/index.ts';
+import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.ts';
+import { RowReader } from '../../../../src/raft/runtime/apply/row-reader.ts';
 
 const MIB = 1024 * 1024;
 const [A, B, OLD, NEW] = [Buffer.from('a'), Buffer.from('b'), Buffer.from('old'), Buffer.from('new')];

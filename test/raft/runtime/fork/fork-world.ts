@@ -1,8 +1,8 @@
 /** A world whose group forks at the command `fork=now`. */
 import { expect } from 'vitest';
-import type { Entry, Fork, Replica } from '../../../../src/raft/index.js';
-import { ChainMachine, registerKey } from '../chain-machine.js';
-import { World, type WorldNode } from '../world.js';
+import type { Entry, Fork, Replica } from '../../../../src/raft/index.ts';
+import { ChainMachine, registerKey } from '../chain-machine.ts';
+import { World, type WorldNode } from '../world.ts';
 
 export const CHILD = 8;
 

@@ -1,10 +1,10 @@
 /** Forks a group under crashes, lagging replicas and failing disks. */
 import { expect, it, vi } from 'vitest';
-import type { StateMachine } from '../../../../src/raft/index.js';
-import { SimClock } from '../../../support/clock.js';
-import { fixedThrottle } from '../../../support/throttle.js';
-import type { WorldNode } from '../world.js';
-import { CHILD, child, childEngines, childValue, ForkWorld, forksOn } from './fork-world.js';
+import type { StateMachine } from '../../../../src/raft/index.ts';
+import { SimClock } from '../../../support/clock.ts';
+import { fixedThrottle } from '../../../support/throttle.ts';
+import type { WorldNode } from '../world.ts';
+import { CHILD, child, childEngines, childValue, ForkWorld, forksOn } from './fork-world.ts';
 
 function slowCheckpoints(node: WorldNode, delayMs: number): void {
   node.engineDelayMs = (operation) => (operation === 'checkpoint' ? delayMs : 0.2);

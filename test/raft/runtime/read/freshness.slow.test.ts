@@ -1,6 +1,6 @@
 /** Tests staleness tracking over more heartbeats than `Freshness` can buffer. */
 import { describe, expect, it } from 'vitest';
-import { SETTINGS, World, type WorldNode } from '../world.js';
+import { SETTINGS, World, type WorldNode } from '../world.ts';
 
 describe('a replica whose staleness is never queried', () => {
   it('still tracks it across leader changes', async () => {

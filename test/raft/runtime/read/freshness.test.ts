@@ -1,14 +1,14 @@
 /** Tests that reported staleness is never too low, and is tight in a healthy group. */
 import { describe, expect, it } from 'vitest';
-import { type Message, MessageType } from '../../../../src/raft/core/index.js';
-import { Channel } from '../../../../src/raft/index.js';
-import { Freshness } from '../../../../src/raft/runtime/read/freshness.js';
-import { HeartbeatEchoes } from '../../../../src/raft/runtime/read/heartbeat-echoes.js';
-import { PauseDetector } from '../../../../src/raft/runtime/read/pause-detector.js';
-import { decodeMessages, encodeMessages, type GroupMessage } from '../../../../src/raft/transport/index.js';
-import { SeededRandom } from '../../../../src/seeded-random.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { SETTINGS, World, type WorldNode } from '../world.js';
+import { type Message, MessageType } from '../../../../src/raft/core/index.ts';
+import { Channel } from '../../../../src/raft/index.ts';
+import { Freshness } from '../../../../src/raft/runtime/read/freshness.ts';
+import { HeartbeatEchoes } from '../../../../src/raft/runtime/read/heartbeat-echoes.ts';
+import { PauseDetector } from '../../../../src/raft/runtime/read/pause-detector.ts';
+import { decodeMessages, encodeMessages, type GroupMessage } from '../../../../src/raft/transport/index.ts';
+import { SeededRandom } from '../../../../src/seeded-random.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { SETTINGS, World, type WorldNode } from '../world.ts';
 
 const BIG = 'x'.repeat(10_000);
 const HEARTBEAT_MS = SETTINGS.heartbeatMs;

@@ -1,9 +1,9 @@
 /** Tests linearizable reads on leaders and followers, across failures and leader changes. */
 import { describe, expect, it, vi } from 'vitest';
-import { index } from '../../../../src/raft/core/index.js';
-import { PendingReads } from '../../../../src/raft/runtime/read/pending-reads.js';
-import { ReadBudget } from '../../../../src/raft/runtime/read/read-budget.js';
-import { World, type WorldNode } from '../world.js';
+import { index } from '../../../../src/raft/core/index.ts';
+import { PendingReads } from '../../../../src/raft/runtime/read/pending-reads.ts';
+import { ReadBudget } from '../../../../src/raft/runtime/read/read-budget.ts';
+import { World, type WorldNode } from '../world.ts';
 
 const register = (node: WorldNode, name: string) => node.read((machine) => machine.register(name));
 

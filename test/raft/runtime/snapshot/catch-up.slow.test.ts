@@ -1,9 +1,9 @@
 /** Tests that a follower catches up while writes continue, and what the leader does if it cannot. */
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import type { GroupId, RaftSettings } from '../../../../src/raft/index.js';
-import { slowLink } from '../../../support/transport/slow-link.js';
-import { ChainMachine } from '../chain-machine.js';
-import { GROUP, World, type WorldNode } from '../world.js';
+import type { GroupId, RaftSettings } from '../../../../src/raft/index.ts';
+import { slowLink } from '../../../support/transport/slow-link.ts';
+import { ChainMachine } from '../chain-machine.ts';
+import { GROUP, World, type WorldNode } from '../world.ts';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;

@@ -1,9 +1,9 @@
 /** Tests the protocol for snapshots that travel as files, on simulated engines. */
 import { expect, it, vi } from 'vitest';
-import { Channel } from '../../../../src/raft/index.js';
-import { chainOf, registerKey } from '../chain-machine.js';
-import { GROUP } from '../world.js';
-import { fat, framesOf, withLaggard } from './laggard.js';
+import { Channel } from '../../../../src/raft/index.ts';
+import { chainOf, registerKey } from '../chain-machine.ts';
+import { GROUP } from '../world.ts';
+import { fat, framesOf, withLaggard } from './laggard.ts';
 
 /** n3 is down, and needs a snapshot of `registers` times 10 kB from n1. */
 async function setUp(seed: string, registers = 100) {

@@ -1,7 +1,7 @@
 /** Sets up a group in which one follower needs a snapshot. */
-import type { RaftSettings } from '../../../../src/raft/index.js';
-import type { SnapshotFrame } from '../../../../src/raft/runtime/snapshot/snapshot-codec.js';
-import { World, type WorldNode } from '../world.js';
+import type { RaftSettings } from '../../../../src/raft/index.ts';
+import type { SnapshotFrame } from '../../../../src/raft/runtime/snapshot/snapshot-codec.ts';
+import { World, type WorldNode } from '../world.ts';
 
 export const BIG = 'x'.repeat(10_000);
 export const TINY = { snapshotLogBytes: 20_000 };

@@ -6,7 +6,7 @@ import {
   encodeSnapshotFrame,
   packRows,
   unpackRows,
-} from '../../../../src/raft/runtime/snapshot/snapshot-codec.js';
+} from '../../../../src/raft/runtime/snapshot/snapshot-codec.ts';
 
 const rowsOf = (sizes: readonly number[]) =>
   sizes.map((size) => ({ key: randomBytes(size + 1), value: randomBytes(size) }));

@@ -1,11 +1,11 @@
 /** Tests how a sender pages through an engine. */
 import { expect, it } from 'vitest';
-import type { ConfState, EngineRange, EngineRow } from '../../../../src/raft/index.js';
-import { index, term } from '../../../../src/raft/index.js';
-import { decodeSnapshotFrame, unpackRows } from '../../../../src/raft/runtime/snapshot/snapshot-codec.js';
-import { SnapshotSender } from '../../../../src/raft/runtime/snapshot/snapshot-sender.js';
-import { rowSource } from '../../../../src/raft/runtime/snapshot/snapshot-source.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
+import type { ConfState, EngineRange, EngineRow } from '../../../../src/raft/index.ts';
+import { index, term } from '../../../../src/raft/index.ts';
+import { decodeSnapshotFrame, unpackRows } from '../../../../src/raft/runtime/snapshot/snapshot-codec.ts';
+import { SnapshotSender } from '../../../../src/raft/runtime/snapshot/snapshot-sender.ts';
+import { rowSource } from '../../../../src/raft/runtime/snapshot/snapshot-source.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
 
 const constantRows = { gte: Buffer.from('b'), lt: Buffer.from('c'), value: Buffer.from('same') };
 const conf: ConfState = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };

@@ -1,10 +1,10 @@
 /** Tests snapshots under write load, crashes, packet loss and slow links. */
 import { describe, expect, it } from 'vitest';
-import { Channel } from '../../../../src/raft/index.js';
-import { slowLink } from '../../../support/transport/slow-link.js';
-import { chainOf } from '../chain-machine.js';
-import { GROUP, World, type WorldNode } from '../world.js';
-import { BIG, fat, framesOf, TINY, withLaggard } from './laggard.js';
+import { Channel } from '../../../../src/raft/index.ts';
+import { slowLink } from '../../../support/transport/slow-link.ts';
+import { chainOf } from '../chain-machine.ts';
+import { GROUP, World, type WorldNode } from '../world.ts';
+import { BIG, fat, framesOf, TINY, withLaggard } from './laggard.ts';
 
 /** Size of a replica's in-memory log, as the core counts it. */
 const logBytesOf = (node: WorldNode): number => {

@@ -1,9 +1,9 @@
 /** Tests log compaction and the sending, receiving and installation of snapshots. */
 import { describe, expect, it } from 'vitest';
-import type { EngineRange } from '../../../../src/raft/index.js';
-import { chainOf, registerKey } from '../chain-machine.js';
-import { GROUP, World } from '../world.js';
-import { BIG, fat, framesOf, TINY, withLaggard } from './laggard.js';
+import type { EngineRange } from '../../../../src/raft/index.ts';
+import { chainOf, registerKey } from '../chain-machine.ts';
+import { GROUP, World } from '../world.ts';
+import { BIG, fat, framesOf, TINY, withLaggard } from './laggard.ts';
 
 describe('a replica that needs a snapshot', () => {
   it('installs it, deletes the old engine and continues from the log', async () => {

@@ -1,9 +1,9 @@
 /** Snapshots under a throttle that admits one page in about 30 s, which exceeds the idle timeouts of both ends. */
 import { expect, it } from 'vitest';
-import { SimClock } from '../../../support/clock.js';
-import { fixedThrottle } from '../../../support/throttle.js';
-import { GROUP, World } from '../world.js';
-import { fat, TINY } from './laggard.js';
+import { SimClock } from '../../../support/clock.ts';
+import { fixedThrottle } from '../../../support/throttle.ts';
+import { GROUP, World } from '../world.ts';
+import { fat, TINY } from './laggard.ts';
 
 async function startRepair() {
   const world = new World('throttled', TINY);

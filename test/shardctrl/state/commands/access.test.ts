@@ -1,9 +1,9 @@
 /** The controller's storage of roles and tokens. */
 import { hash } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { MAX_ACCESS_BYTES, type StoredRole, type StoredToken } from '../../../../src/shardctrl/index.js';
-import { hasRevocation, type RevocationRow, withRevocation } from '../../../../src/shardctrl/state/revocations.js';
-import { MemoryController } from '../../support/memory-controller.js';
+import { MAX_ACCESS_BYTES, type StoredRole, type StoredToken } from '../../../../src/shardctrl/index.ts';
+import { hasRevocation, type RevocationRow, withRevocation } from '../../../../src/shardctrl/state/revocations.ts';
+import { MemoryController } from '../../support/memory-controller.ts';
 
 const role = (name: string, prefix = name): StoredRole => ({ name, grants: [{ prefix, access: 'read' }] });
 const token = (digit: string, roles: string[], expiresMs: number | null = null): StoredToken => ({

@@ -1,8 +1,8 @@
 /** Commands that record the progress of a batch. */
 
 import { describe, expect, it } from 'vitest';
-import { type ControllerCommand, formatSlots, isMoved } from '../../../../src/shardctrl/index.js';
-import { expectSingleOwners, MemoryController, receiptOf, startBatch } from '../../support/memory-controller.js';
+import { type ControllerCommand, formatSlots, isMoved } from '../../../../src/shardctrl/index.ts';
+import { expectSingleOwners, MemoryController, receiptOf, startBatch } from '../../support/memory-controller.ts';
 
 describe('batches', () => {
   const growing = async (): Promise<MemoryController> => {

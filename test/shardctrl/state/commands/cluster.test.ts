@@ -1,8 +1,8 @@
 /** Commands that create the cluster, register nodes and change settings. */
 
 import { describe, expect, it } from 'vitest';
-import { type ControllerCommand, formatSlots } from '../../../../src/shardctrl/index.js';
-import { MemoryController, nodeOf, nodesOf } from '../../support/memory-controller.js';
+import { type ControllerCommand, formatSlots } from '../../../../src/shardctrl/index.ts';
+import { MemoryController, nodeOf, nodesOf } from '../../support/memory-controller.ts';
 
 const MINUTE_MS = 60_000;
 

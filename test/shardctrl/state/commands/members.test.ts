@@ -1,7 +1,7 @@
 /** Membership, preferred-leader and drain commands, including late and duplicate ones. */
 
 import { describe, expect, it } from 'vitest';
-import { MemoryController, nodeOf } from '../../support/memory-controller.js';
+import { MemoryController, nodeOf } from '../../support/memory-controller.ts';
 
 const MINUTE_MS = 60_000;
 

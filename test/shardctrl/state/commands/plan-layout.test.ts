@@ -8,8 +8,8 @@ import {
   layoutTag,
   NEWEST_LEVEL,
   requiredLevel,
-} from '../../../../src/shardctrl/index.js';
-import { executePlan, MemoryController, nodeOf, nodesOf } from '../../support/memory-controller.js';
+} from '../../../../src/shardctrl/index.ts';
+import { executePlan, MemoryController, nodeOf, nodesOf } from '../../support/memory-controller.ts';
 
 const STARTS = [
   { kind: 'reshard', shards: 3 },

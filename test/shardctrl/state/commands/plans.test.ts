@@ -7,8 +7,8 @@ import {
   formatSlots,
   type SlotStatsSnapshot,
   snapshotSlotStats,
-} from '../../../../src/shardctrl/index.js';
-import { RowKind } from '../../../../src/shardctrl/state/controller-rows.js';
+} from '../../../../src/shardctrl/index.ts';
+import { RowKind } from '../../../../src/shardctrl/state/controller-rows.ts';
 import {
   executePlan,
   expectSingleOwners,
@@ -17,7 +17,7 @@ import {
   receiptOf,
   slotCounts,
   startBatch,
-} from '../../support/memory-controller.js';
+} from '../../support/memory-controller.ts';
 
 /** Statistics with data in the first 100 slots of s1. */
 const figures = (epoch = 1): SlotStatsSnapshot =>

@@ -1,8 +1,8 @@
 /** Replacement and rebuild commands, including late and duplicate ones. */
 
 import { expect, it } from 'vitest';
-import { groupOf } from '../../../../src/shardctrl/index.js';
-import { MemoryController, nodesOf } from '../../support/memory-controller.js';
+import { groupOf } from '../../../../src/shardctrl/index.ts';
+import { MemoryController, nodesOf } from '../../support/memory-controller.ts';
 
 const OLD = 'incarnation-n3';
 const REPLACE = { kind: 'replace_node', node: 'n3', incarnation: OLD, automatic: false } as const;

@@ -1,8 +1,8 @@
 /** The controller's record of a split. */
 
 import { expect, it } from 'vitest';
-import { DRIVER_ENDED, firstSlots, groupOf, nodesOf } from '../../../../src/shardctrl/index.js';
-import { MemoryController, nodesOf as nodeEntries, receiptOf } from '../../support/memory-controller.js';
+import { DRIVER_ENDED, firstSlots, groupOf, nodesOf } from '../../../../src/shardctrl/index.ts';
+import { MemoryController, nodesOf as nodeEntries, receiptOf } from '../../support/memory-controller.ts';
 
 const RESHARD = { kind: 'reshard', shards: 3, splitSources: [1] } as const;
 

@@ -1,6 +1,6 @@
 /** Undoing plans in the controller's state machine, with the drivers' commands applied directly. */
 import { describe, expect, it } from 'vitest';
-import { SeededRandom } from '../../../../src/seeded-random.js';
+import { SeededRandom } from '../../../../src/seeded-random.ts';
 import {
   type ControllerCommand,
   countSlots,
@@ -19,10 +19,10 @@ import {
   type ShardResize,
   SLOT_COUNT,
   type SlotRanges,
-} from '../../../../src/shardctrl/index.js';
-import { EPOCHS_KEPT, PLAN_SUMMARIES_KEPT, PLANS_KEPT } from '../../../../src/shardctrl/model/retention.js';
-import { RowKind } from '../../../../src/shardctrl/state/controller-rows.js';
-import { expectSingleOwners, MemoryController, nodesOf, receiptOf } from '../../support/memory-controller.js';
+} from '../../../../src/shardctrl/index.ts';
+import { EPOCHS_KEPT, PLAN_SUMMARIES_KEPT, PLANS_KEPT } from '../../../../src/shardctrl/model/retention.ts';
+import { RowKind } from '../../../../src/shardctrl/state/controller-rows.ts';
+import { expectSingleOwners, MemoryController, nodesOf, receiptOf } from '../../support/memory-controller.ts';
 
 class World {
   readonly controller: MemoryController;

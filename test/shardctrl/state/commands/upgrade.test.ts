@@ -1,11 +1,11 @@
 /** The controller's guards on finalizing an upgrade. */
 
 import { expect, it, onTestFinished } from 'vitest';
-import { UnsupportedFormatError } from '../../../../src/raft/index.js';
-import { changeSettings } from '../../../../src/shardctrl/state/commands/cluster.js';
-import { DigestedRows, RowKind, rowKey } from '../../../../src/shardctrl/state/controller-rows.js';
-import { gateAtTestLevel, TEST_LEVEL } from '../../../support/test-level.js';
-import { MemoryController, nodeOf } from '../../support/memory-controller.js';
+import { UnsupportedFormatError } from '../../../../src/raft/index.ts';
+import { changeSettings } from '../../../../src/shardctrl/state/commands/cluster.ts';
+import { DigestedRows, RowKind, rowKey } from '../../../../src/shardctrl/state/controller-rows.ts';
+import { gateAtTestLevel, TEST_LEVEL } from '../../../support/test-level.ts';
+import { MemoryController, nodeOf } from '../../support/memory-controller.ts';
 
 const raiseOf = ({ map }: MemoryController) =>
   ({ kind: 'raise_level', level: TEST_LEVEL, incarnations: map.nodes.map(({ incarnation }) => incarnation) }) as const;

@@ -3,15 +3,15 @@
  * manual balances and dry runs. Cheap stale reads of one shard's keys provide the imbalance.
  */
 
-import type { AdminService, Result } from '../../../../src/kv/node/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { containsSlot, slotOfKey } from '../../../../src/shardctrl/index.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
-import type { Trace } from '../../common/trace.js';
-import { EXPECTED_DRY_RUN_ERRORS, EXPECTED_PLAN_ERRORS } from './expected-errors.js';
-import type { PendingCalls } from './pending-calls.js';
+import type { AdminService, Result } from '../../../../src/kv/node/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { containsSlot, slotOfKey } from '../../../../src/shardctrl/index.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import { DRY_RUN_PAUSE_MS } from '../../common/constants.ts';
+import type { Trace } from '../../common/trace.ts';
+import { EXPECTED_DRY_RUN_ERRORS, EXPECTED_PLAN_ERRORS } from './expected-errors.ts';
+import type { PendingCalls } from './pending-calls.ts';
 
 export interface AutoBalanceOptions {
   readonly scheduler: SimScheduler;

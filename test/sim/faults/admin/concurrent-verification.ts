@@ -2,12 +2,12 @@
  * The `verify` fault: runs replica verification during other faults, with writes timed around its checkpoint. The
  * writes must be unaffected, and no false difference may be reported.
  */
-import type { AdminService, VerifyRequest, VerifyView } from '../../../../src/kv/api/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { SLOT_COUNT, type SlotRanges } from '../../../../src/shardctrl/index.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import type { Trace } from '../../common/trace.js';
+import type { AdminService, VerifyRequest, VerifyView } from '../../../../src/kv/api/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { SLOT_COUNT, type SlotRanges } from '../../../../src/shardctrl/index.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import type { Trace } from '../../common/trace.ts';
 
 export interface ConcurrentVerificationOptions {
   readonly scheduler: SimScheduler;

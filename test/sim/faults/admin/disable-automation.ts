@@ -3,10 +3,10 @@
  * An earlier request that enables them may still be in flight, so this repeats until all of those have timed out.
  */
 
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import type { Trace } from '../../common/trace.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import type { Trace } from '../../common/trace.ts';
 
 export interface DisableAutomationOptions {
   readonly scheduler: SimScheduler;

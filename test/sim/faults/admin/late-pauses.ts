@@ -1,11 +1,11 @@
 /** Delays some of a backup's pauses. Otherwise all shards are pinned so close together that no write falls between. */
 
-import { Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
-import { delay } from '../../../../src/kv/cluster/rpc/waiting.js';
-import { backupMethods } from '../../../../src/kv/maintenance/backup/backup-methods.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import { type Spy, spyOn } from '../../common/spy.js';
+import { Rpc } from '../../../../src/kv/cluster/rpc/rpc.ts';
+import { delay } from '../../../../src/kv/cluster/rpc/waiting.ts';
+import { backupMethods } from '../../../../src/kv/maintenance/backup/backup-methods.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import { type Spy, spyOn } from '../../common/spy.ts';
 
 const MAX_DELAY_MS = 250;
 

@@ -1,5 +1,5 @@
 /** Tracks admin calls that may still take effect, so that no plan starts after the cluster is declared quiescent. */
-import type { SimScheduler } from '../../../support/clock.js';
+import type { SimScheduler } from '../../../support/clock.ts';
 
 interface Call {
   /** By this time the node has either timed the call out or died. */

@@ -2,11 +2,11 @@
  * The `plan_control` fault: pauses, resumes, cancels and changes the limits of the running plan at random moments. Paused
  * plans are resumed, and copy limits lifted, in the recovery phase at the latest.
  */
-import type { AdminService, PlanAction, PlanView } from '../../../../src/kv/api/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import type { Trace } from '../../common/trace.js';
+import type { AdminService, PlanAction, PlanView } from '../../../../src/kv/api/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import type { Trace } from '../../common/trace.ts';
 
 export interface PlanControlOptions {
   readonly scheduler: SimScheduler;

@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
-import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.js';
-import type { Result } from '../../../../src/kv/node/index.js';
-import { SeededRandom } from '../../../../src/seeded-random.js';
-import { MemoryController } from '../../../shardctrl/support/memory-controller.js';
-import { SimScheduler } from '../../../support/clock.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import { Trace } from '../../common/trace.js';
-import { PendingCalls } from './pending-calls.js';
-import { RandomReshards } from './random-reshards.js';
+import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.ts';
+import type { Result } from '../../../../src/kv/node/index.ts';
+import { SeededRandom } from '../../../../src/seeded-random.ts';
+import { MemoryController } from '../../../shardctrl/support/memory-controller.ts';
+import { SimScheduler } from '../../../support/clock.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import { Trace } from '../../common/trace.ts';
+import { PendingCalls } from './pending-calls.ts';
+import { RandomReshards } from './random-reshards.ts';
 
 const RUNNING: Result<PlanView> = { ok: true, value: { id: 'p1', state: 'running', created: '', moves: [] } };
 const INTERNAL_ERROR: Result<PlanView> = { ok: false, error: { code: 'internal', detail: 'd' } };

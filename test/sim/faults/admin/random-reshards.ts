@@ -4,17 +4,17 @@
  * one is executed. Some previews are started later with `if_layout`, twice, as by a client that has lost a response.
  */
 
-import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { type ShardMap, shardName } from '../../../../src/shardctrl/index.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import { newestMap } from '../../cluster/newest-map.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import { DRY_RUN_PAUSE_MS, MIN_MEMBERS } from '../../common/constants.js';
-import type { Trace } from '../../common/trace.js';
-import { checkDryRun } from '../../invariants/controller/plan-outcome.js';
-import { EXPECTED_DRY_RUN_ERRORS, EXPECTED_PLAN_ERRORS } from './expected-errors.js';
-import type { PendingCalls } from './pending-calls.js';
+import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { type ShardMap, shardName } from '../../../../src/shardctrl/index.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import { newestMap } from '../../cluster/newest-map.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import { DRY_RUN_PAUSE_MS, MIN_MEMBERS } from '../../common/constants.ts';
+import type { Trace } from '../../common/trace.ts';
+import { checkDryRun } from '../../invariants/controller/plan-outcome.ts';
+import { EXPECTED_DRY_RUN_ERRORS, EXPECTED_PLAN_ERRORS } from './expected-errors.ts';
+import type { PendingCalls } from './pending-calls.ts';
 
 export interface RandomReshardsOptions {
   readonly scheduler: SimScheduler;

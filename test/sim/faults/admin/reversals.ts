@@ -1,12 +1,12 @@
 /** The `reversal` fault: undoes plans, and cancels drains and membership changes, at random moments. */
-import type { AdminService, Result } from '../../../../src/kv/api/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { shardName } from '../../../../src/shardctrl/index.js';
-import { newestMap } from '../../cluster/newest-map.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import type { Trace } from '../../common/trace.js';
-import { EXPECTED_PLAN_ERRORS } from './expected-errors.js';
-import type { PendingCalls } from './pending-calls.js';
+import type { AdminService, Result } from '../../../../src/kv/api/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { shardName } from '../../../../src/shardctrl/index.ts';
+import { newestMap } from '../../cluster/newest-map.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import type { Trace } from '../../common/trace.ts';
+import { EXPECTED_PLAN_ERRORS } from './expected-errors.ts';
+import type { PendingCalls } from './pending-calls.ts';
 
 export interface ReversalsOptions {
   readonly nodes: readonly SimNode[];

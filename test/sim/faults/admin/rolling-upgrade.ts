@@ -3,13 +3,13 @@
  * times, and finalization is requested again and again, whether or not it can succeed.
  */
 
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { activeLevel } from '../../../../src/shardctrl/index.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import { TEST_LEVEL } from '../../../support/test-level.js';
-import { newestMap } from '../../cluster/newest-map.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import { EXPECTED_PLAN_ERRORS } from './expected-errors.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { activeLevel } from '../../../../src/shardctrl/index.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import { TEST_LEVEL } from '../../../support/test-level.ts';
+import { newestMap } from '../../cluster/newest-map.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import { EXPECTED_PLAN_ERRORS } from './expected-errors.ts';
 
 interface RollingUpgradeOptions {
   readonly scheduler: SimScheduler;

@@ -3,11 +3,11 @@
  * run fails if that node would serve anything but a probe.
  */
 
-import { checkCluster } from '../../../../src/kv/server/http/server/request-headers.js';
-import { jsonResponse, problemResponse } from '../../../../src/kv/server/http/server/response.js';
-import { exchangeResponse } from '../../../support/http-exchange.js';
-import type { SimHttp } from '../../../support/sim-http.js';
-import type { Trace } from '../../common/trace.js';
+import { checkCluster } from '../../../../src/kv/server/http/server/request-headers.ts';
+import { jsonResponse, problemResponse } from '../../../../src/kv/server/http/server/response.ts';
+import { exchangeResponse } from '../../../support/http-exchange.ts';
+import type { SimHttp } from '../../../support/sim-http.ts';
+import type { Trace } from '../../common/trace.ts';
 
 const OTHER_CLUSTER = 'b'.repeat(32);
 

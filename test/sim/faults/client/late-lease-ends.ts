@@ -1,11 +1,11 @@
 /** Delays the end of some overdue leases after the leader has found them. Otherwise hardly any renewal falls between. */
-import { Reserved } from '../../../../src/kv/api/data/reserved-keys.js';
-import { shardReplicas } from '../../../../src/kv/cluster/replica/state-access.js';
-import { delay } from '../../../../src/kv/cluster/rpc/waiting.js';
-import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import { type Spy, spyOn } from '../../common/spy.js';
+import { Reserved } from '../../../../src/kv/api/data/reserved-keys.ts';
+import { shardReplicas } from '../../../../src/kv/cluster/replica/state-access.ts';
+import { delay } from '../../../../src/kv/cluster/rpc/waiting.ts';
+import { KvStateMachine } from '../../../../src/kv/storage/store/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import { type Spy, spyOn } from '../../common/spy.ts';
 
 const MAX_DELAY_MS = 400;
 

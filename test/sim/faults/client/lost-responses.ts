@@ -3,15 +3,15 @@
  * the key. This exposes a client or node that retries the write or reports it as rejected.
  */
 
-import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import type { SimNetwork } from '../../../support/network.js';
-import type { SimHttp } from '../../../support/sim-http.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import type { Trace } from '../../common/trace.js';
-import { leaderOf, type ReplicaView } from '../../invariants/invariant.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import type { SimNetwork } from '../../../support/network.ts';
+import type { SimHttp } from '../../../support/sim-http.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import type { Trace } from '../../common/trace.ts';
+import { leaderOf, type ReplicaView } from '../../invariants/invariant.ts';
 
 export interface LostResponsesOptions {
   readonly scheduler: SimScheduler;

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import { Throttle } from '../../../../src/kv/cluster/throttle/throttle.js';
-import { SeededRandom } from '../../../../src/seeded-random.js';
-import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { SimEngines } from '../../../support/engine/sim-engine.js';
-import { ShortLists } from './short-lists.js';
+import { Throttle } from '../../../../src/kv/cluster/throttle/throttle.ts';
+import { SeededRandom } from '../../../../src/seeded-random.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
+import { SimEngines } from '../../../support/engine/sim-engine.ts';
+import { ShortLists } from './short-lists.ts';
 
 const withShortReads = <T>(run: () => Promise<T>) =>
   new ShortLists(new SeededRandom(153_638_055).fork('short lists')).during(run);

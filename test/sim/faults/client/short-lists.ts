@@ -3,11 +3,11 @@
  * which would otherwise take megabytes to reach. A merged list must not skip past a shard's short page.
  */
 
-import { Throttle } from '../../../../src/kv/cluster/throttle/throttle.js';
-import type { WorkKind } from '../../../../src/kv/cluster/throttle/work.js';
-import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { type Spy, spyOn, withSpies } from '../../common/spy.js';
+import { Throttle } from '../../../../src/kv/cluster/throttle/throttle.ts';
+import type { WorkKind } from '../../../../src/kv/cluster/throttle/work.ts';
+import { KvStateMachine } from '../../../../src/kv/storage/store/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { type Spy, spyOn, withSpies } from '../../common/spy.ts';
 
 const PROBABILITY = 0.3;
 /** A few rows per read, but enough to keep snapshot transfers quick. */

@@ -3,17 +3,17 @@
  * one node at a time, and none while any group has two members, because no store survives the loss of a majority.
  */
 
-import { keyOfRecord, Table } from '../../../../src/kv/storage/store/format/key-layout.js';
-import type { GroupId } from '../../../../src/raft/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { groupsOf, rebuildsOf, type ShardMap } from '../../../../src/shardctrl/index.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import { newestMap } from '../../cluster/newest-map.js';
-import type { CorruptionTarget, SimNode } from '../../cluster/sim-node.js';
-import { MIN_MEMBERS } from '../../common/constants.js';
-import type { Trace } from '../../common/trace.js';
-import { DiskReplacement } from './disk-replacement.js';
-import { DiskRollback } from './disk-rollback.js';
+import { keyOfRecord, Table } from '../../../../src/kv/storage/store/format/key-layout.ts';
+import type { GroupId } from '../../../../src/raft/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { groupsOf, rebuildsOf, type ShardMap } from '../../../../src/shardctrl/index.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import { newestMap } from '../../cluster/newest-map.ts';
+import type { CorruptionTarget, SimNode } from '../../cluster/sim-node.ts';
+import { MIN_MEMBERS } from '../../common/constants.ts';
+import type { Trace } from '../../common/trace.ts';
+import { DiskReplacement } from './disk-replacement.ts';
+import { DiskRollback } from './disk-rollback.ts';
 
 export type DiskFault = 'disk_stall' | 'disk_full' | 'sync_failure' | 'corruption' | 'wipe' | 'disk_rollback';
 

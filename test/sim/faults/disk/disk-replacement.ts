@@ -3,12 +3,12 @@
  * replaced node counts as undamaged again, so it must serve, and the next node may be wiped.
  */
 
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { incarnationOf, rebuildsOf } from '../../../../src/shardctrl/index.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import { newestMap } from '../../cluster/newest-map.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import type { Trace } from '../../common/trace.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { incarnationOf, rebuildsOf } from '../../../../src/shardctrl/index.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import { newestMap } from '../../cluster/newest-map.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import type { Trace } from '../../common/trace.ts';
 
 interface DiskReplacementOptions {
   readonly scheduler: SimScheduler;

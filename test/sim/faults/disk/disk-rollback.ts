@@ -11,12 +11,12 @@
  * changes, a copy is only restored if all of the node's groups still have the configuration it was taken under.
  */
 
-import type { ConfState, GroupId, Replica } from '../../../../src/raft/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import type { PersistedState } from '../../../support/durable-log.js';
-import type { NodeCopy, SimNode } from '../../cluster/sim-node.js';
-import type { Trace } from '../../common/trace.js';
+import type { ConfState, GroupId, Replica } from '../../../../src/raft/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import type { PersistedState } from '../../../support/durable-log.ts';
+import type { NodeCopy, SimNode } from '../../cluster/sim-node.ts';
+import type { Trace } from '../../common/trace.ts';
 
 export interface DiskRollbackOptions {
   readonly scheduler: SimScheduler;

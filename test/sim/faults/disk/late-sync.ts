@@ -4,12 +4,12 @@
  * are synced.
  */
 
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import type { SimNetwork } from '../../../support/network.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import type { Trace } from '../../common/trace.js';
-import type { ReplicaView } from '../../invariants/invariant.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import type { SimNetwork } from '../../../support/network.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import type { Trace } from '../../common/trace.ts';
+import type { ReplicaView } from '../../invariants/invariant.ts';
 
 export interface LateSyncOptions {
   readonly scheduler: SimScheduler;

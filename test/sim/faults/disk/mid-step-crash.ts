@@ -4,9 +4,9 @@
  * continuations or disk operations instead. They often hit startup, several times in a row.
  */
 
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import type { CrashPoint, SimNode } from '../../cluster/sim-node.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import type { CrashPoint, SimNode } from '../../cluster/sim-node.ts';
 
 export interface MidStepCrashOptions {
   readonly scheduler: SimScheduler;

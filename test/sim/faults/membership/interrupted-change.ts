@@ -6,12 +6,12 @@
  * leader must resume the change on its own, even if the group receives no writes.
  */
 
-import { MessageType } from '../../../../src/raft/core/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import type { SimNetwork } from '../../../support/network.js';
-import { dropMessages } from '../../../support/transport/raft-frames.js';
-import type { ReplicaView } from '../../invariants/invariant.js';
+import { MessageType } from '../../../../src/raft/core/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import type { SimNetwork } from '../../../support/network.ts';
+import { dropMessages } from '../../../support/transport/raft-frames.ts';
+import type { ReplicaView } from '../../invariants/invariant.ts';
 
 export interface InterruptedChangeOptions {
   readonly scheduler: SimScheduler;

@@ -8,16 +8,16 @@
  * damaged one as the only destination.
  */
 
-import type { AdminService, Result } from '../../../../src/kv/node/index.js';
-import type { GroupId } from '../../../../src/raft/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { ShardEntry } from '../../../../src/shardctrl/index.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import { newestMap } from '../../cluster/newest-map.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import { MIN_MEMBERS } from '../../common/constants.js';
-import type { Trace } from '../../common/trace.js';
-import type { ReplicaView } from '../../invariants/invariant.js';
+import type { AdminService, Result } from '../../../../src/kv/node/index.ts';
+import type { GroupId } from '../../../../src/raft/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { ShardEntry } from '../../../../src/shardctrl/index.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import { newestMap } from '../../cluster/newest-map.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import { MIN_MEMBERS } from '../../common/constants.ts';
+import type { Trace } from '../../common/trace.ts';
+import type { ReplicaView } from '../../invariants/invariant.ts';
 
 export interface MembershipNemesisOptions {
   readonly scheduler: SimScheduler;

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
-import { SeededRandom } from '../../../../src/seeded-random.js';
-import { SlotState } from '../../../../src/shardctrl/index.js';
-import { SimScheduler } from '../../../support/clock.js';
-import { Trace } from '../../common/trace.js';
-import type { ReplicaView } from '../../invariants/invariant.js';
-import { ControllerOutage } from './controller-outage.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.ts';
+import { SeededRandom } from '../../../../src/seeded-random.ts';
+import { SlotState } from '../../../../src/shardctrl/index.ts';
+import { SimScheduler } from '../../../support/clock.ts';
+import { Trace } from '../../common/trace.ts';
+import type { ReplicaView } from '../../invariants/invariant.ts';
+import { ControllerOutage } from './controller-outage.ts';
 
 const FREEZE: KvCommand = { kind: 'freeze', move: 7, round: 1, slots: [[1, 2]] };
 const FROZEN = { kind: 'frozen' } as unknown as KvResult;

@@ -6,15 +6,15 @@
  * Sometimes the Fence is delayed too. The slots must then stay frozen, since the Install could still succeed.
  */
 
-import type { KvCommand, KvResult, KvStateMachine } from '../../../../src/kv/storage/store/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { type ControllerStateMachine, SlotState } from '../../../../src/shardctrl/index.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import type { SimNetwork } from '../../../support/network.js';
-import { dropMessages } from '../../../support/transport/raft-frames.js';
-import { isStepOf } from '../../../support/transport/rpc-frames.js';
-import type { Trace } from '../../common/trace.js';
-import { newestLeaderOf, type ReplicaView } from '../../invariants/invariant.js';
+import type { KvCommand, KvResult, KvStateMachine } from '../../../../src/kv/storage/store/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { type ControllerStateMachine, SlotState } from '../../../../src/shardctrl/index.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import type { SimNetwork } from '../../../support/network.ts';
+import { dropMessages } from '../../../support/transport/raft-frames.ts';
+import { isStepOf } from '../../../support/transport/rpc-frames.ts';
+import type { Trace } from '../../common/trace.ts';
+import { newestLeaderOf, type ReplicaView } from '../../invariants/invariant.ts';
 
 export interface ControllerOutageOptions {
   readonly scheduler: SimScheduler;

@@ -2,10 +2,10 @@
  * Starts a move as soon as the first shard map exists, as a script might. A shard can then be sent slots before it has
  * initialized its own.
  */
-import { formatSlots, shardName } from '../../../../src/shardctrl/index.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import type { Trace } from '../../common/trace.js';
+import { formatSlots, shardName } from '../../../../src/shardctrl/index.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import type { Trace } from '../../common/trace.ts';
 
 export interface EarlyPlanOptions {
   readonly scheduler: SimScheduler;

@@ -2,10 +2,10 @@
  * The `splits` fault: splits and merges shards in turn, and interrupts each split as the first replica applies its
  * `begin_export`. Most checkpoints take milliseconds, so randomly timed faults rarely hit one.
  */
-import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
-import { type ChildShard, CONTROLLER_GROUP } from '../../../../src/shardctrl/index.js';
-import { leaderOf } from '../../invariants/invariant.js';
-import type { InterruptionOptions } from './triggered-faults.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.ts';
+import { type ChildShard, CONTROLLER_GROUP } from '../../../../src/shardctrl/index.ts';
+import { leaderOf } from '../../invariants/invariant.ts';
+import type { InterruptionOptions } from './triggered-faults.ts';
 
 interface InterruptedSplitOptions extends InterruptionOptions {
   readonly cancelPlan: () => void;

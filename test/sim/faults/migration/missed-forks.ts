@@ -1,8 +1,8 @@
 /** Makes replicas miss their fork, as after a failed checkpoint. They then need a snapshot, or the split a new attempt. */
 
-import { Forker } from '../../../../src/raft/runtime/forker.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { type Spy, spyOn } from '../../common/spy.js';
+import { Forker } from '../../../../src/raft/runtime/forker.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { type Spy, spyOn } from '../../common/spy.ts';
 
 /** One is drawn for each attempt at a split. */
 const MISS_PROBABILITIES = [0, 0, 0, 0.3, 0.3, 0.6, 1] as const;

@@ -12,14 +12,14 @@ import {
   type KvCommand,
   type KvResult,
   type KvStateMachine,
-} from '../../../../src/kv/storage/store/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { containsSlot, type FreezeReceipt, slotOfKey } from '../../../../src/shardctrl/index.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import type { Trace } from '../../common/trace.js';
-import { leaderOf, newestLeaderOf, type ReplicaView } from '../../invariants/invariant.js';
-import type { Fault } from '../catalog.js';
+} from '../../../../src/kv/storage/store/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { containsSlot, type FreezeReceipt, slotOfKey } from '../../../../src/shardctrl/index.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import type { Trace } from '../../common/trace.ts';
+import { leaderOf, newestLeaderOf, type ReplicaView } from '../../invariants/invariant.ts';
+import type { Fault } from '../catalog.ts';
 
 export interface ReplayedStepsOptions {
   readonly scheduler: SimScheduler;

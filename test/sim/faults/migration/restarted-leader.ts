@@ -3,11 +3,11 @@
  * It must recover the move's state from disk, and must not resume the copy from its predecessor's change cursor.
  */
 
-import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import type { Trace } from '../../common/trace.js';
-import { leaderOf, type ReplicaView } from '../../invariants/invariant.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import type { Trace } from '../../common/trace.ts';
+import { leaderOf, type ReplicaView } from '../../invariants/invariant.ts';
 
 export interface RestartedLeaderOptions {
   readonly scheduler: SimScheduler;

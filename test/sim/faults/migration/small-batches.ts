@@ -3,8 +3,8 @@
  * reaches the production limits.
  */
 
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { DRIVER_DEFAULTS, type DriverSettings } from '../../../../src/shardctrl/model/driver-settings.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { DRIVER_DEFAULTS, type DriverSettings } from '../../../../src/shardctrl/model/driver-settings.ts';
 
 const PROBABILITY = 0.2;
 /** Smaller than a contended slot, but large enough for several others. */

@@ -3,10 +3,10 @@
  * sender might. Only the slot digest can detect this.
  */
 
-import { Method, pack, unpack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import { decodeCommand, encodeCommand } from '../../../../src/kv/storage/store/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { HEADER_BYTES, requestedMethod } from '../../../support/transport/rpc-frames.js';
+import { Method, pack, unpack } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { decodeCommand, encodeCommand } from '../../../../src/kv/storage/store/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { HEADER_BYTES, requestedMethod } from '../../../support/transport/rpc-frames.ts';
 
 interface PageRequest {
   readonly shard: number;

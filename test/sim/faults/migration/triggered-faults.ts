@@ -8,17 +8,17 @@
  *   late_install         the Install arrives after the pause budget has run out
  */
 
-import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { SlotRanges } from '../../../../src/shardctrl/index.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import type { SimNetwork } from '../../../support/network.js';
-import { isInstallOf } from '../../../support/transport/rpc-frames.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import type { Trace } from '../../common/trace.js';
-import { leaderOf, type ReplicaView } from '../../invariants/invariant.js';
-import type { TargetedTraffic } from '../../workload/workload.js';
-import type { Fault } from '../catalog.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { SlotRanges } from '../../../../src/shardctrl/index.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import type { SimNetwork } from '../../../support/network.ts';
+import { isInstallOf } from '../../../support/transport/rpc-frames.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import type { Trace } from '../../common/trace.ts';
+import { leaderOf, type ReplicaView } from '../../invariants/invariant.ts';
+import type { TargetedTraffic } from '../../workload/workload.ts';
+import type { Fault } from '../catalog.ts';
 
 interface TriggeredFaultsOptions {
   readonly scheduler: SimScheduler;

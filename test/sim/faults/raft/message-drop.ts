@@ -9,15 +9,15 @@
  *   heartbeats  Followers get only entries. That must neither count as silence nor confirm reads.
  */
 
-import { isAcceptance, MessageType } from '../../../../src/raft/core/index.js';
-import type { Message } from '../../../../src/raft/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import type { SimNetwork } from '../../../support/network.js';
-import { dropMessages, hasEntries } from '../../../support/transport/raft-frames.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import type { Trace } from '../../common/trace.js';
-import type { ReplicaView } from '../../invariants/invariant.js';
+import { isAcceptance, MessageType } from '../../../../src/raft/core/index.ts';
+import type { Message } from '../../../../src/raft/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import type { SimNetwork } from '../../../support/network.ts';
+import { dropMessages, hasEntries } from '../../../support/transport/raft-frames.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import type { Trace } from '../../common/trace.ts';
+import type { ReplicaView } from '../../invariants/invariant.ts';
 
 export interface MessageDropOptions {
   readonly scheduler: SimScheduler;

@@ -1,8 +1,8 @@
 /** The `read_flood` fault: sends a replica more concurrent reads than it may queue. */
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import type { Trace } from '../../common/trace.js';
-import { MAX_READS } from '../../invariants/replication/bounded-queues.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import type { Trace } from '../../common/trace.ts';
+import { MAX_READS } from '../../invariants/replication/bounded-queues.ts';
 
 const READS = MAX_READS + 2_000;
 const IGNORE = { ready: (): void => {}, rejected: (): void => {} };

@@ -1,11 +1,11 @@
 /** Slows one node at a time, for long enough that it gives up its leaderships amid the other faults. */
 
-import { RESOURCES } from '../../../../src/kv/cluster/peers/delay-meter.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { SimNetwork } from '../../../support/network.js';
-import { slowMachine } from '../../../support/slow-machine.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import type { Trace } from '../../common/trace.js';
+import { RESOURCES } from '../../../../src/kv/cluster/peers/delay-meter.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { SimNetwork } from '../../../support/network.ts';
+import { slowMachine } from '../../../support/slow-machine.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import type { Trace } from '../../common/trace.ts';
 
 interface SlowMemberOptions {
   readonly network: SimNetwork;

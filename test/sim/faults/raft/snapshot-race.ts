@@ -7,13 +7,13 @@
  * wrongly discarded are not resent.
  */
 
-import type { Progress, Replica } from '../../../../src/raft/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { SimScheduler } from '../../../support/clock.js';
-import type { SimNetwork } from '../../../support/network.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import type { Trace } from '../../common/trace.js';
-import type { ReplicaView } from '../../invariants/invariant.js';
+import type { Progress, Replica } from '../../../../src/raft/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { SimScheduler } from '../../../support/clock.ts';
+import type { SimNetwork } from '../../../support/network.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import type { Trace } from '../../common/trace.ts';
+import type { ReplicaView } from '../../invariants/invariant.ts';
 
 export interface SnapshotRaceOptions {
   readonly scheduler: SimScheduler;

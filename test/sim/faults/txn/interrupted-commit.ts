@@ -8,18 +8,18 @@
  *
  * With either fault, some runs treat a share of the transactions as wide, so that solo commits meet the faults too.
  */
-import { Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
-import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import { delay, withTimeout } from '../../../../src/kv/cluster/rpc/waiting.js';
-import { Coordinator } from '../../../../src/kv/data/txn/coordinator.js';
-import { type KvCommand, txnName } from '../../../../src/kv/storage/store/index.js';
-import type { Clock } from '../../../../src/raft/index.js';
-import { Replica } from '../../../../src/raft/runtime/replica.js';
-import { CONTROLLER_GROUP, type SlotCommand } from '../../../../src/shardctrl/index.js';
-import { type Spy, spyOn } from '../../common/spy.js';
-import { newestLeaderOf } from '../../invariants/invariant.js';
-import { commandOf } from '../../invariants/migration/slot-model.js';
-import type { InterruptionOptions } from '../migration/triggered-faults.js';
+import { Rpc } from '../../../../src/kv/cluster/rpc/rpc.ts';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { delay, withTimeout } from '../../../../src/kv/cluster/rpc/waiting.ts';
+import { Coordinator } from '../../../../src/kv/data/txn/coordinator.ts';
+import { type KvCommand, txnName } from '../../../../src/kv/storage/store/index.ts';
+import type { Clock } from '../../../../src/raft/index.ts';
+import { Replica } from '../../../../src/raft/runtime/replica.ts';
+import { CONTROLLER_GROUP, type SlotCommand } from '../../../../src/shardctrl/index.ts';
+import { type Spy, spyOn } from '../../common/spy.ts';
+import { newestLeaderOf } from '../../invariants/invariant.ts';
+import { commandOf } from '../../invariants/migration/slot-model.ts';
+import type { InterruptionOptions } from '../migration/triggered-faults.ts';
 
 /** `txn_resolve` is both the home's abort and the recovery task's query. */
 const STEPS = [

@@ -1,6 +1,6 @@
 /** Checks that a backup shows all keys as of one instant while it was taken, with whole transactions. */
-import type { KvRecord } from '../../../../src/kv/storage/store/index.js';
-import type { Change, CommittedChanges } from '../watch/committed-changes.js';
+import type { KvRecord } from '../../../../src/kv/storage/store/index.ts';
+import type { Change, CommittedChanges } from '../watch/committed-changes.ts';
 
 export interface TakenBackup {
   readonly records: ReadonlyMap<string, KvRecord>;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
-import { EntryKind, index, term } from '../../../../src/raft/index.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.ts';
+import { EntryKind, index, term } from '../../../../src/raft/index.ts';
 import {
   type BatchReceipt,
   type ControllerCommand,
@@ -13,11 +13,11 @@ import {
   snapshotSlotStats,
   subtractSlots,
   unionSlots,
-} from '../../../../src/shardctrl/index.js';
-import { MemoryController } from '../../../shardctrl/support/memory-controller.js';
-import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
-import { type SlotStatus, UNOWNED } from '../migration/guards-table.js';
-import { ControllerAccounting } from './accounting.js';
+} from '../../../../src/shardctrl/index.ts';
+import { MemoryController } from '../../../shardctrl/support/memory-controller.ts';
+import { DRY_RUN_PAUSE_MS } from '../../common/constants.ts';
+import { type SlotStatus, UNOWNED } from '../migration/guards-table.ts';
+import { ControllerAccounting } from './accounting.ts';
 
 const SLOTS: SlotRanges = [[0, 9]];
 const DIGEST = 'ab'.repeat(16);

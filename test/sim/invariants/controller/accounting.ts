@@ -13,8 +13,8 @@
  *   plan_finished    totals match the receipts; the outcome is as requested (plan-outcome.ts)
  */
 
-import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.js';
-import { type Entry, EntryKind, type GroupId } from '../../../../src/raft/index.js';
+import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.ts';
+import { type Entry, EntryKind, type GroupId } from '../../../../src/raft/index.ts';
 import {
   addDigests,
   type BatchReceipt,
@@ -36,11 +36,11 @@ import {
   type SlotBatch,
   type SlotTotals,
   shardName,
-} from '../../../../src/shardctrl/index.js';
-import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
-import { spyOn, withSpies } from '../../common/spy.js';
-import type { SlotStatus } from '../migration/guards-table.js';
-import { checkAutoSplit } from './auto-split.js';
+} from '../../../../src/shardctrl/index.ts';
+import { DRY_RUN_PAUSE_MS } from '../../common/constants.ts';
+import { spyOn, withSpies } from '../../common/spy.ts';
+import type { SlotStatus } from '../migration/guards-table.ts';
+import { checkAutoSplit } from './auto-split.ts';
 import {
   checkArrived,
   checkNoEmptyShard,
@@ -49,7 +49,7 @@ import {
   checkReshardStart,
   checkSources,
   checkUndone,
-} from './plan-outcome.js';
+} from './plan-outcome.ts';
 
 export interface ControllerAccountingOptions {
   readonly nowMs: () => number;

@@ -1,5 +1,5 @@
 /** Checks that an automatic split divides the data of one oversized shard, by checkpoint. */
-import type { ClusterSettings, PlanState } from '../../../../src/shardctrl/index.js';
+import type { ClusterSettings, PlanState } from '../../../../src/shardctrl/index.ts';
 
 /** Returns the violation in a plan that has just started, or null. */
 export function checkAutoSplit(

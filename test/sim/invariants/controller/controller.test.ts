@@ -1,19 +1,19 @@
 /** Shows each controller invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
-import { ControllerClient } from '../../../../src/kv/cluster/map/controller-client.js';
-import { type Entry, EntryKind } from '../../../../src/raft/index.js';
+import { ControllerClient } from '../../../../src/kv/cluster/map/controller-client.ts';
+import { type Entry, EntryKind } from '../../../../src/raft/index.ts';
 import {
   type ControllerCommand,
   ControllerStateMachine,
   encodeControllerCommand,
-} from '../../../../src/shardctrl/index.js';
-import type { ReplicaView } from '../invariant.js';
-import { check, view } from '../stubs.js';
-import { ImmutableMaps } from './immutable-maps.js';
-import { MonotonicEpochs } from './monotonic-epochs.js';
-import { ProposedOnce } from './proposed-once.js';
-import { SettingsKept } from './settings-kept.js';
-import { SlotsCovered } from './slots-covered.js';
+} from '../../../../src/shardctrl/index.ts';
+import type { ReplicaView } from '../invariant.ts';
+import { check, view } from '../stubs.ts';
+import { ImmutableMaps } from './immutable-maps.ts';
+import { MonotonicEpochs } from './monotonic-epochs.ts';
+import { ProposedOnce } from './proposed-once.ts';
+import { SettingsKept } from './settings-kept.ts';
+import { SlotsCovered } from './slots-covered.ts';
 
 describe('MonotonicEpochs', () => {
   const holder = (id: string, epoch: number) => {

@@ -2,7 +2,7 @@
  * Checks the order of an upgrade: the nodes make a level their minimum, then the shards log it, then it becomes active.
  * Also checks that a new shard reaches the cluster's level before it takes any slot.
  */
-import { kvMachineOf } from '../../../../src/kv/cluster/replica/state-access.js';
+import { kvMachineOf } from '../../../../src/kv/cluster/replica/state-access.ts';
 import {
   activeLevel,
   type ControllerStateMachine,
@@ -10,8 +10,8 @@ import {
   SLOT_COUNT,
   SlotState,
   targetLevel,
-} from '../../../../src/shardctrl/index.js';
-import type { ClusterState, Invariant, ReplicaView } from '../invariant.js';
+} from '../../../../src/shardctrl/index.ts';
+import type { ClusterState, Invariant, ReplicaView } from '../invariant.ts';
 
 export class FeatureLevels implements Invariant {
   readonly name = 'feature levels';

@@ -1,7 +1,7 @@
 /** Checks that the shard map of an epoch never changes, on any replica or in later historical queries. */
-import type { Replica } from '../../../../src/raft/index.js';
-import type { ControllerStateMachine, ShardMap } from '../../../../src/shardctrl/index.js';
-import { type ClusterState, hasUsableState, type Invariant } from '../invariant.js';
+import type { Replica } from '../../../../src/raft/index.ts';
+import type { ControllerStateMachine, ShardMap } from '../../../../src/shardctrl/index.ts';
+import { type ClusterState, hasUsableState, type Invariant } from '../invariant.ts';
 
 export class ImmutableMaps implements Invariant {
   readonly name = 'immutable maps';

@@ -1,6 +1,6 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.js';
+import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.ts';
 import {
   draftReshard,
   type ReshardSpec,
@@ -11,8 +11,8 @@ import {
   snapshotSlotStats,
   subtractSlots,
   unionSlots,
-} from '../../../../src/shardctrl/index.js';
-import { MemoryController } from '../../../shardctrl/support/memory-controller.js';
+} from '../../../../src/shardctrl/index.ts';
+import { MemoryController } from '../../../shardctrl/support/memory-controller.ts';
 import {
   checkDryRun,
   checkOwners,
@@ -21,7 +21,7 @@ import {
   checkSources,
   type Reshard,
   type ReshardCommand,
-} from './plan-outcome.js';
+} from './plan-outcome.ts';
 
 const COMMAND: ReshardCommand = {
   splitSources: [],
@@ -243,9 +243,9 @@ describe('the production planner', { tags: 'slow' }, () => {
     cuts: fc.tuple(fc.integer({ min: 1, max: 8_000 }), fc.integer({ min: 8_001, max: SLOT_COUNT - 2 })),
   });
 
-  it('passes these checks for random requests', () => {
+  it('passes these checks for random requests', async () => {
     let planned = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(specs, ({ sizes, cuts: [a, b], ...spec }) => {
         const before = mapOf({ 1: [[0, a]], 2: [[a + 1, b]], 3: [[b + 1, SLOT_COUNT - 1]] });
         const stats = [...new Map(sizes)].map(([slot, bytes]) => ({ slot, bytes, keys: 1 + (bytes % 7) }));

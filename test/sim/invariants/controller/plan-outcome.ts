@@ -13,8 +13,8 @@
  *
  * An undo restores the layout from before its plan. Dry runs are held to the same rules, as far as their response shows.
  */
-import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.js';
-import type { GroupId } from '../../../../src/raft/index.js';
+import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.ts';
+import type { GroupId } from '../../../../src/raft/index.ts';
 import {
   type CheckedCommand,
   countSlots,
@@ -32,7 +32,7 @@ import {
   type SlotRanges,
   shardName,
   subtractSlots,
-} from '../../../../src/shardctrl/index.js';
+} from '../../../../src/shardctrl/index.ts';
 
 export type ReshardCommand = Extract<CheckedCommand, { kind: 'reshard' }>;
 

@@ -2,15 +2,15 @@
  * Checks that each admin command appears in the controller's log at most once, and not at all if the caller was told
  * that it was not applied.
  */
-import { ControllerClient } from '../../../../src/kv/cluster/map/controller-client.js';
-import { type Entry, EntryKind } from '../../../../src/raft/index.js';
+import { ControllerClient } from '../../../../src/kv/cluster/map/controller-client.ts';
+import { type Entry, EntryKind } from '../../../../src/raft/index.ts';
 import {
   type ControllerCommand,
   ControllerStateMachine,
   decodeControllerCommand,
   encodeControllerCommand,
-} from '../../../../src/shardctrl/index.js';
-import { spyOn, withSpies } from '../../common/spy.js';
+} from '../../../../src/shardctrl/index.ts';
+import { spyOn, withSpies } from '../../common/spy.ts';
 
 /** Commands that only callers propose. The exceptions are a member's address update and an automatic split. */
 const TRACKED_KINDS: ReadonlySet<string> = new Set([

@@ -1,11 +1,11 @@
 /** Checks that a controller command changes only the settings that it names. */
-import { type Entry, EntryKind } from '../../../../src/raft/index.js';
+import { type Entry, EntryKind } from '../../../../src/raft/index.ts';
 import {
   type CheckedCommand,
   ControllerStateMachine,
   decodeControllerCommand,
-} from '../../../../src/shardctrl/index.js';
-import { spyOn, withSpies } from '../../common/spy.js';
+} from '../../../../src/shardctrl/index.ts';
+import { spyOn, withSpies } from '../../common/spy.ts';
 
 type Settings = ReturnType<ControllerStateMachine['settings']>;
 

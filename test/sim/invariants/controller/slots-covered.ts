@@ -1,6 +1,6 @@
 /** Checks that every shard map assigns each slot to exactly one shard. */
-import { type ControllerStateMachine, SLOT_COUNT, type SlotRanges } from '../../../../src/shardctrl/index.js';
-import { type ClusterState, hasUsableState, type Invariant } from '../invariant.js';
+import { type ControllerStateMachine, SLOT_COUNT, type SlotRanges } from '../../../../src/shardctrl/index.ts';
+import { type ClusterState, hasUsableState, type Invariant } from '../invariant.ts';
 
 export class SlotsCovered implements Invariant {
   readonly name = 'each slot has an owner';

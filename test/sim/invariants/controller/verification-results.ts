@@ -2,10 +2,10 @@
  * Checks the verification results that the controller stores. A shard becomes clean only if all its members have
  * scanned the same checkpoint without findings, and differences and rebuilds need an injected disk fault.
  */
-import { ScanJob } from '../../../../src/kv/maintenance/verify/scan-job.js';
-import type { VerificationRecord } from '../../../../src/shardctrl/index.js';
-import { VerificationRecords } from '../../../../src/shardctrl/state/verification-records.js';
-import { spyOn, withSpies } from '../../common/spy.js';
+import { ScanJob } from '../../../../src/kv/maintenance/verify/scan-job.ts';
+import type { VerificationRecord } from '../../../../src/shardctrl/index.ts';
+import { VerificationRecords } from '../../../../src/shardctrl/state/verification-records.ts';
+import { spyOn, withSpies } from '../../common/spy.ts';
 
 export class VerificationResults {
   readonly #faultyNodes: () => readonly string[];

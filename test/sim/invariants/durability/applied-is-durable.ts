@@ -2,9 +2,9 @@
  * Checks that a replica applies only entries that are durable in its own log. Otherwise a power cut could leave its
  * state ahead of its log.
  */
-import type { Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, groupName, type Invariant } from '../invariant.js';
-import type { Holds } from './durable-majority.js';
+import type { Replica } from '../../../../src/raft/index.ts';
+import { type ClusterState, groupName, type Invariant } from '../invariant.ts';
+import type { Holds } from './durable-majority.ts';
 
 export class AppliedIsDurable implements Invariant {
   readonly name = 'applied is durable';

@@ -3,11 +3,11 @@
  * the log can restore them.
  */
 
-import type { Replica } from '../../../../src/raft/index.js';
-import { decodeMeta, META_KEY } from '../../../../src/raft/runtime/apply/applied-state.js';
-import { isCorruption } from '../../../../src/raft/runtime/context/corruption.js';
-import { holdsSourceState } from '../../../../src/raft/runtime/fork-state.js';
-import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
+import type { Replica } from '../../../../src/raft/index.ts';
+import { decodeMeta, META_KEY } from '../../../../src/raft/runtime/apply/applied-state.ts';
+import { isCorruption } from '../../../../src/raft/runtime/context/corruption.ts';
+import { holdsSourceState } from '../../../../src/raft/runtime/fork-state.ts';
+import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.ts';
 
 /** Returns a row's value as of the last flush of the replica's engine. */
 export type Durable = (replica: Replica, key: Buffer) => Buffer | undefined;

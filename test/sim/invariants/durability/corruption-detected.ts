@@ -3,13 +3,13 @@
  * rarely hits the last batch, where damage is easiest to mistake for a torn tail.
  */
 
-import type { GroupId, RecoveredGroup } from '../../../../src/raft/index.js';
-import { LogCorruptError } from '../../../../src/raft/log/index.js';
-import { BATCH_HEADER_BYTES, segmentOfName } from '../../../../src/raft/log/segments/record-codec.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { DiskCopy } from '../../../support/disk.js';
-import { recoverFrom } from '../../../support/sim-log.js';
-import { groupName } from '../invariant.js';
+import type { GroupId, RecoveredGroup } from '../../../../src/raft/index.ts';
+import { LogCorruptError } from '../../../../src/raft/log/index.ts';
+import { BATCH_HEADER_BYTES, segmentOfName } from '../../../../src/raft/log/segments/record-codec.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { DiskCopy } from '../../../support/disk.ts';
+import { recoverFrom } from '../../../support/sim-log.ts';
+import { groupName } from '../invariant.ts';
 
 type Recovered = ReadonlyMap<GroupId, RecoveredGroup>;
 

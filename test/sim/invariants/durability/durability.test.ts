@@ -1,13 +1,13 @@
 /** Shows each durability invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
-import { SeededRandom } from '../../../../src/seeded-random.js';
-import { SimDisk } from '../../../support/disk.js';
-import { DurableLog } from '../../../support/durable-log.js';
-import { check, view } from '../stubs.js';
-import { AppliedIsDurable } from './applied-is-durable.js';
-import { DurableMajority } from './durable-majority.js';
-import { StableIsDurable } from './stable-is-durable.js';
-import { checkPowerCut } from './survives-power-cuts.js';
+import { SeededRandom } from '../../../../src/seeded-random.ts';
+import { SimDisk } from '../../../support/disk.ts';
+import { DurableLog } from '../../../support/durable-log.ts';
+import { check, view } from '../stubs.ts';
+import { AppliedIsDurable } from './applied-is-durable.ts';
+import { DurableMajority } from './durable-majority.ts';
+import { StableIsDurable } from './stable-is-durable.ts';
+import { checkPowerCut } from './survives-power-cuts.ts';
 
 describe('StableIsDurable', () => {
   it('detects an entry marked stable by the sync of the entry it replaced', () => {

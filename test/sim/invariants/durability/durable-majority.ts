@@ -1,6 +1,6 @@
 /** Checks that an entry committed by a leader is durable on a majority, in both halves of a joint configuration. */
-import { type ConfState, index, type Member, type Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, groupName, type Invariant } from '../invariant.js';
+import { type ConfState, index, type Member, type Replica } from '../../../../src/raft/index.ts';
+import { type ClusterState, groupName, type Invariant } from '../invariant.ts';
 
 /** True if the entry is durable on the node. */
 export type Holds = (node: string, group: number, index: number, term: number) => boolean;

@@ -1,7 +1,7 @@
 /** Checks that a replica's stable index is durable, even if entries were overwritten while a sync was in flight. */
 
-import { type ClusterState, groupName, type Invariant } from '../invariant.js';
-import type { Holds } from './durable-majority.js';
+import { type ClusterState, groupName, type Invariant } from '../invariant.ts';
+import type { Holds } from './durable-majority.ts';
 
 export class StableIsDurable implements Invariant {
   readonly name = 'stable is durable';

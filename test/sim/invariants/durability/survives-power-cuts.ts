@@ -3,12 +3,12 @@
  * copies, at moments that real power cuts rarely hit, such as the first syncs of a new log.
  */
 
-import { LogCorruptError } from '../../../../src/raft/log/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { SimDisk } from '../../../support/disk.js';
-import type { DurableLog } from '../../../support/durable-log.js';
-import { recoverFrom } from '../../../support/sim-log.js';
-import { groupName } from '../invariant.js';
+import { LogCorruptError } from '../../../../src/raft/log/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { SimDisk } from '../../../support/disk.ts';
+import type { DurableLog } from '../../../support/durable-log.ts';
+import { recoverFrom } from '../../../support/sim-log.ts';
+import { groupName } from '../invariant.ts';
 
 /** Share of new logs that are checked before each of their first syncs. */
 export const CHECKED_NEW_LOGS = 0.25;

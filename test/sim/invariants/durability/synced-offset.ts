@@ -2,7 +2,7 @@
  * Checks the synced offset in each log batch header, which recovery uses to tell a torn tail from corruption. An
  * overstated offset would otherwise show only if a power cut kept that batch and tore an earlier one.
  */
-import { BATCH_HEADER_BYTES } from '../../../../src/raft/log/segments/record-codec.js';
+import { BATCH_HEADER_BYTES } from '../../../../src/raft/log/segments/record-codec.ts';
 
 /** Field offsets in a batch header. */
 const OFFSET_AT = 32;

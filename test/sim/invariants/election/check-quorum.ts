@@ -2,8 +2,8 @@
  * Checks that a leader that cannot reach a quorum steps down (CheckQuorum, Raft dissertation, section 6.2). Otherwise
  * clients wait in vain, and a partial partition can block a new election.
  */
-import type { Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, groupName, type Invariant, type ReplicaView } from '../invariant.js';
+import type { Replica } from '../../../../src/raft/index.ts';
+import { type ClusterState, groupName, type Invariant, type ReplicaView } from '../invariant.ts';
 
 /** Two election timeouts of 1 s on a slow clock, plus messages in flight. */
 const LIMIT_MS = 3_500;

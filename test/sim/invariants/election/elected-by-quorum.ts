@@ -1,6 +1,6 @@
 /** Checks that a leader received the votes of a quorum in its term (Raft dissertation, sections 3.4 and 4.3). */
-import { type Message, MessageType, type RaftCore } from '../../../../src/raft/core/index.js';
-import { type CoreListener, isQuorum } from '../core-listener.js';
+import { type Message, MessageType, type RaftCore } from '../../../../src/raft/core/index.ts';
+import { type CoreListener, isQuorum } from '../core-listener.ts';
 
 interface Ballot {
   readonly term: number;

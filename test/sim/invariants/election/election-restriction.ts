@@ -9,8 +9,8 @@ import {
   type RaftCore,
   type Ready,
   type VoteRequest,
-} from '../../../../src/raft/core/index.js';
-import type { CoreListener } from '../core-listener.js';
+} from '../../../../src/raft/core/index.ts';
+import type { CoreListener } from '../core-listener.ts';
 
 /** True if the candidate's log is at least as up to date as this core's. */
 export function isUpToDate(core: RaftCore, request: VoteRequest): boolean {

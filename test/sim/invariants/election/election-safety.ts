@@ -1,5 +1,5 @@
 /** Checks that a group has at most one leader per term (Raft dissertation, figure 3.2). */
-import { type ClusterState, groupName, type Invariant } from '../invariant.js';
+import { type ClusterState, groupName, type Invariant } from '../invariant.ts';
 
 export class ElectionSafety implements Invariant {
   readonly name = 'election safety';

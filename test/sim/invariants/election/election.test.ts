@@ -1,10 +1,10 @@
 /** Shows each election invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
-import type { Invariant } from '../invariant.js';
-import { view } from '../stubs.js';
-import { CheckQuorum } from './check-quorum.js';
-import { FullDiskStepDown } from './full-disk-step-down.js';
-import { SlowDiskStepDown } from './slow-disk-step-down.js';
+import type { Invariant } from '../invariant.ts';
+import { view } from '../stubs.ts';
+import { CheckQuorum } from './check-quorum.ts';
+import { FullDiskStepDown } from './full-disk-step-down.ts';
+import { SlowDiskStepDown } from './slow-disk-step-down.ts';
 
 describe('SlowDiskStepDown', () => {
   const log = { role: 'leader', failure: null, commit: 9, stableIndex: 9, term: 3 };

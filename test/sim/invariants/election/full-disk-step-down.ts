@@ -2,9 +2,9 @@
  * Checks that a leader that rejects writes because of a full disk steps down if a majority has space, even if it has no
  * write pending. Otherwise the shard would keep rejecting writes that it could accept.
  */
-import type { Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, groupName, type Invariant, type ReplicaView } from '../invariant.js';
-import { QuorumLatency } from './quorum-latency.js';
+import type { Replica } from '../../../../src/raft/index.ts';
+import { type ClusterState, groupName, type Invariant, type ReplicaView } from '../invariant.ts';
+import { QuorumLatency } from './quorum-latency.ts';
 
 /** Detection takes two election timeouts of 1 s, possibly on a slow clock. */
 const LIMIT_MS = 3_500;

@@ -2,8 +2,8 @@
  * Checks that a replica adopts any higher term it sees (Raft dissertation, figure 3.1). Exceptions: vote requests may
  * be ignored (section 4.2.3), and a granted pre-vote carries a term that has not started (section 9.6).
  */
-import { type Message, MessageType, type RaftCore } from '../../../../src/raft/core/index.js';
-import type { CoreListener } from '../core-listener.js';
+import { type Message, MessageType, type RaftCore } from '../../../../src/raft/core/index.ts';
+import type { CoreListener } from '../core-listener.ts';
 
 export class HigherTermAdopted implements CoreListener {
   readonly #failed: (what: string) => void;

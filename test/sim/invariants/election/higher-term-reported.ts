@@ -2,8 +2,8 @@
  * Checks that a request from an older term gets a reply with the current one (Raft dissertation, figure 3.1). Otherwise
  * both sides could wait for each other forever.
  */
-import { type Message, MessageType, type RaftCore, type Ready } from '../../../../src/raft/core/index.js';
-import type { CoreListener } from '../core-listener.js';
+import { type Message, MessageType, type RaftCore, type Ready } from '../../../../src/raft/core/index.ts';
+import type { CoreListener } from '../core-listener.ts';
 
 const REQUESTS: readonly MessageType[] = [
   MessageType.Append,

@@ -2,9 +2,9 @@
  * Checks that a pre-vote for a higher term with an up-to-date log is never rejected. This includes learners, which may
  * have been promoted without learning of it.
  */
-import { type Message, MessageType, type RaftCore, type Ready } from '../../../../src/raft/core/index.js';
-import type { CoreListener } from '../core-listener.js';
-import { isUpToDate } from './election-restriction.js';
+import { type Message, MessageType, type RaftCore, type Ready } from '../../../../src/raft/core/index.ts';
+import type { CoreListener } from '../core-listener.ts';
+import { isUpToDate } from './election-restriction.ts';
 
 export class PreVoteGranted implements CoreListener {
   readonly #failed: (what: string) => void;

@@ -2,7 +2,7 @@
  * Estimates a group's recent commit latency. A leader may wait twice that long for its own disk before stepping down,
  * since a new leader is no help if all disks are slow.
  */
-import type { Replica } from '../../../../src/raft/index.js';
+import type { Replica } from '../../../../src/raft/index.ts';
 
 const ELECTION_TIMEOUT_MS = 1_000;
 const DECAY = 0.8;

@@ -2,8 +2,8 @@
  * Checks that a candidate does not request votes again in a term in which it was rejected. That could prolong a split
  * vote forever (Raft dissertation, section 3.4).
  */
-import { type Message, MessageType, type RaftCore, type Ready } from '../../../../src/raft/core/index.js';
-import type { CoreListener } from '../core-listener.js';
+import { type Message, MessageType, type RaftCore, type Ready } from '../../../../src/raft/core/index.ts';
+import type { CoreListener } from '../core-listener.ts';
 
 interface Campaign {
   readonly term: number;

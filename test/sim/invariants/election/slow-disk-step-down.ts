@@ -2,9 +2,9 @@
  * Checks that a leader with a slow disk steps down. It applies only locally durable entries, so clients would wait for
  * its disk even though a majority has committed.
  */
-import type { Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, groupName, type Invariant } from '../invariant.js';
-import { QuorumLatency } from './quorum-latency.js';
+import type { Replica } from '../../../../src/raft/index.ts';
+import { type ClusterState, groupName, type Invariant } from '../invariant.ts';
+import { QuorumLatency } from './quorum-latency.ts';
 
 /** Two election timeouts of 1 s on a slow clock: one to finish the previous measurement, one for the current one. */
 const LIMIT_MS = 2_600;

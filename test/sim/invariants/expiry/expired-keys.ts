@@ -5,11 +5,11 @@ import {
   subjectOfExpiry,
   Table,
   tableStart,
-} from '../../../../src/kv/storage/store/format/key-layout.js';
-import { KvStateMachine, lockName } from '../../../../src/kv/storage/store/index.js';
-import { slotOfKey } from '../../../../src/shardctrl/index.js';
-import type { SimEngine } from '../../../support/engine/sim-engine-handle.js';
-import { spyOn, withSpies } from '../../common/spy.js';
+} from '../../../../src/kv/storage/store/format/key-layout.ts';
+import { KvStateMachine, lockName } from '../../../../src/kv/storage/store/index.ts';
+import { slotOfKey } from '../../../../src/shardctrl/index.ts';
+import type { SimEngine } from '../../../support/engine/sim-engine-handle.ts';
+import { spyOn, withSpies } from '../../common/spy.ts';
 
 type Rows = Pick<SimEngine, 'first'>;
 

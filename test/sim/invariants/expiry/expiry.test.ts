@@ -1,8 +1,8 @@
 /** Shows the expiry invariant violations, to prove that it can fail. */
 import { expect, it } from 'vitest';
-import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
-import { check, view } from '../stubs.js';
-import { TtlNotShortened } from './ttl-not-shortened.js';
+import { KvStateMachine } from '../../../../src/kv/storage/store/index.ts';
+import { check, view } from '../stubs.ts';
+import { TtlNotShortened } from './ttl-not-shortened.ts';
 
 it.each([
   ['stays behind', 40_000, 40_200, null],

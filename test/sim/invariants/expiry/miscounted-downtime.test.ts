@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { MiscountedDowntime } from './miscounted-downtime.js';
+import { MiscountedDowntime } from './miscounted-downtime.ts';
 
 const DOWN = [null, null, null];
 const CORRECT = [0, 0, 0];

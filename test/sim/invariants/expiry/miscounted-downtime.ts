@@ -3,7 +3,7 @@
  * outage of all nodes, only the wall clocks tell how long it took, and keys expire early if most were set ahead meanwhile
  * (docs/operators/failures.md). This measures by how much, so that the checks of expiry allow for that and no more.
  */
-import type { NodeId } from '../../../../src/raft/index.js';
+import type { NodeId } from '../../../../src/raft/index.ts';
 
 interface Host {
   readonly id: NodeId;

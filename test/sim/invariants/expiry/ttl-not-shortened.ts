@@ -2,11 +2,11 @@
  * Checks that no TTL is shortened, whatever the wall clocks do. Cluster time may fall behind true time, which lengthens
  * TTLs. Once a write with a TTL has been timestamped with some lag, however, its shard's clock must not make up for it.
  */
-import { ProposalClock } from '../../../../src/kv/cluster/time/proposal-clock.js';
-import { decodeCommand, encodeCommand, hasTtl, KvStateMachine } from '../../../../src/kv/storage/store/index.js';
-import { Replica } from '../../../../src/raft/runtime/replica.js';
-import { beforeCall, withSpies } from '../../common/spy.js';
-import { type ClusterState, groupName, type Invariant } from '../invariant.js';
+import { ProposalClock } from '../../../../src/kv/cluster/time/proposal-clock.ts';
+import { decodeCommand, encodeCommand, hasTtl, KvStateMachine } from '../../../../src/kv/storage/store/index.ts';
+import { Replica } from '../../../../src/raft/runtime/replica.ts';
+import { beforeCall, withSpies } from '../../common/spy.ts';
+import { type ClusterState, groupName, type Invariant } from '../invariant.ts';
 
 export interface TtlNotShortenedOptions {
   /** True Unix time. */

@@ -2,8 +2,8 @@
  * Checks that a write takes effect at most once. With an idempotency key, a repeat must return the first result, even
  * after the slot has moved. Without one, the write must not be applied twice.
  */
-import { isRefusal } from '../../../../src/kv/api/data/op-traits.js';
-import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.js';
+import { isRefusal } from '../../../../src/kv/api/data/op-traits.ts';
+import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.ts';
 
 type WriteCommand = Extract<KvCommand, { readonly idempotency: unknown; readonly key: unknown }>;
 

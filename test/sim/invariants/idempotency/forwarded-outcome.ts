@@ -3,12 +3,12 @@
  * forwarding node retries it or tells the client that it was not applied.
  */
 
-import { type Handler, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
-import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import { decodeForwardReply } from '../../../../src/kv/data/routing/forward-codec.js';
-import type { KvResult } from '../../../../src/kv/storage/store/index.js';
-import { Replica } from '../../../../src/raft/runtime/replica.js';
-import { spyOn, withSpies } from '../../common/spy.js';
+import { type Handler, Rpc } from '../../../../src/kv/cluster/rpc/rpc.ts';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { decodeForwardReply } from '../../../../src/kv/data/routing/forward-codec.ts';
+import type { KvResult } from '../../../../src/kv/storage/store/index.ts';
+import { Replica } from '../../../../src/raft/runtime/replica.ts';
+import { spyOn, withSpies } from '../../common/spy.ts';
 
 interface Write {
   mayHaveEffect: boolean;

@@ -1,16 +1,16 @@
 /** Shows each idempotency invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
-import { type Handler, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
-import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import { encodeRejection } from '../../../../src/kv/data/routing/forward-codec.js';
-import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
-import type { ProposalWaiter } from '../../../../src/raft/index.js';
-import { PendingProposals } from '../../../../src/raft/runtime/apply/pending-proposals.js';
-import { Replica } from '../../../../src/raft/runtime/replica.js';
-import { spyOn, withSpies } from '../../common/spy.js';
-import { AtMostOnce } from './at-most-once.js';
-import { ForwardedOutcome } from './forwarded-outcome.js';
-import { RejectionIsFinal } from './rejection-is-final.js';
+import { type Handler, Rpc } from '../../../../src/kv/cluster/rpc/rpc.ts';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { encodeRejection } from '../../../../src/kv/data/routing/forward-codec.ts';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.ts';
+import type { ProposalWaiter } from '../../../../src/raft/index.ts';
+import { PendingProposals } from '../../../../src/raft/runtime/apply/pending-proposals.ts';
+import { Replica } from '../../../../src/raft/runtime/replica.ts';
+import { spyOn, withSpies } from '../../common/spy.ts';
+import { AtMostOnce } from './at-most-once.ts';
+import { ForwardedOutcome } from './forwarded-outcome.ts';
+import { RejectionIsFinal } from './rejection-is-final.ts';
 
 describe('AtMostOnce', () => {
   const write = (idempotencyKey: string, fingerprint: number): KvCommand => ({

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { NotSent } from '../../../../src/kv/client/index.js';
-import { NoUnsafeRetry } from './no-unsafe-retry.js';
+import { NotSent } from '../../../../src/kv/client/index.ts';
+import { NoUnsafeRetry } from './no-unsafe-retry.ts';
 
 const lost = new Error('timed out');
 

@@ -2,7 +2,7 @@
  * Checks that the client does not retry a write with an unknown outcome unless an idempotency key or a revision
  * condition makes that safe. Writes are identified by their unique values.
  */
-import { type HttpRequest, NotSent } from '../../../../src/kv/client/index.js';
+import { type HttpRequest, NotSent } from '../../../../src/kv/client/index.ts';
 
 export class NoUnsafeRetry {
   readonly #failed: (what: string) => void;

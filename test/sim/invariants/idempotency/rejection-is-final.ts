@@ -2,11 +2,11 @@
  * Checks that a rejected proposal is never committed, since its caller may retry it. Also checks that no proposal is
  * left pending after its index is applied or its replica stops.
  */
-import type { GroupId, ProposalRejection, ProposalWaiter } from '../../../../src/raft/index.js';
-import { PendingProposals } from '../../../../src/raft/runtime/apply/pending-proposals.js';
-import { Replica } from '../../../../src/raft/runtime/replica.js';
-import { beforeCall, spyOn, withSpies } from '../../common/spy.js';
-import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
+import type { GroupId, ProposalRejection, ProposalWaiter } from '../../../../src/raft/index.ts';
+import { PendingProposals } from '../../../../src/raft/runtime/apply/pending-proposals.ts';
+import { Replica } from '../../../../src/raft/runtime/replica.ts';
+import { beforeCall, spyOn, withSpies } from '../../common/spy.ts';
+import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.ts';
 
 interface LogPosition {
   readonly group: GroupId;

@@ -2,7 +2,7 @@
  * Checks that a leader in a joint or unsettled configuration has the next entry in flight. Otherwise the change would
  * wait for a client write, which an idle group may never get.
  */
-import { type ClusterState, groupName, type Invariant } from '../invariant.js';
+import { type ClusterState, groupName, type Invariant } from '../invariant.ts';
 
 export class ConfChangeProgress implements Invariant {
   readonly name = 'configuration change progress';

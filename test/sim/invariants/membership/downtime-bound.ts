@@ -1,8 +1,8 @@
 /** Checks that a peer's reported downtime, which triggers rebuilds, is no longer than the time since it was last up. */
 
-import { NodeLiveness } from '../../../../src/kv/cluster/peers/node-liveness.js';
-import { MAX_CLOCK_DRIFT } from '../../common/constants.js';
-import { beforeCall, withSpies } from '../../common/spy.js';
+import { NodeLiveness } from '../../../../src/kv/cluster/peers/node-liveness.ts';
+import { MAX_CLOCK_DRIFT } from '../../common/constants.ts';
+import { beforeCall, withSpies } from '../../common/spy.ts';
 
 type Observer = Pick<NodeLiveness, 'downForMs'>;
 

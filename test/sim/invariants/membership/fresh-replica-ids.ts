@@ -1,8 +1,8 @@
 /** Checks that a readmitted node hosts no replica under an id that an earlier incarnation of it has used. */
-import { incarnationOf } from '../../../../src/shardctrl/index.js';
-import { newestMap } from '../../cluster/newest-map.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import { type ClusterState, groupName, type Invariant } from '../invariant.js';
+import { incarnationOf } from '../../../../src/shardctrl/index.ts';
+import { newestMap } from '../../cluster/newest-map.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import { type ClusterState, groupName, type Invariant } from '../invariant.ts';
 
 export class FreshReplicaIds implements Invariant {
   readonly name = 'a new incarnation uses fresh replica ids';

@@ -9,10 +9,10 @@ import {
   type MemberProposal,
   nodesOf,
   type ShardMap,
-} from '../../../../src/shardctrl/index.js';
-import { LeaderScope } from '../../../../src/shardctrl/leader-scope.js';
-import { spyOn, withSpies } from '../../common/spy.js';
-import { groupName } from '../invariant.js';
+} from '../../../../src/shardctrl/index.ts';
+import { LeaderScope } from '../../../../src/shardctrl/leader-scope.ts';
+import { spyOn, withSpies } from '../../common/spy.ts';
+import { groupName } from '../invariant.ts';
 
 /** Returns the violation, or null. */
 export function checkGrowth(

@@ -1,19 +1,19 @@
 /** Shows each membership invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
-import type { Replica } from '../../../../src/raft/runtime/replica.js';
-import { DRIVER_DEFAULTS, type MemberChange, type ShardMap } from '../../../../src/shardctrl/index.js';
-import { mapOf } from '../../../shardctrl/support/map-of.js';
-import type { ReplicaView } from '../invariant.js';
-import { check, view } from '../stubs.js';
-import { ConfChangeProgress } from './conf-change-progress.js';
-import { DowntimeBound } from './downtime-bound.js';
-import { checkGrowth } from './growth-keeps-tolerance.js';
-import { checkMoveLimits } from './move-limits.js';
-import { OutdatedReplicas } from './outdated-replicas.js';
-import { checkPeerIncarnation } from './peer-incarnation.js';
-import { Promotions } from './promotions.js';
-import { ReplicaIds } from './replica-ids.js';
-import { SettledMembers } from './settled-members.js';
+import type { Replica } from '../../../../src/raft/runtime/replica.ts';
+import { DRIVER_DEFAULTS, type MemberChange, type ShardMap } from '../../../../src/shardctrl/index.ts';
+import { mapOf } from '../../../shardctrl/support/map-of.ts';
+import type { ReplicaView } from '../invariant.ts';
+import { check, view } from '../stubs.ts';
+import { ConfChangeProgress } from './conf-change-progress.ts';
+import { DowntimeBound } from './downtime-bound.ts';
+import { checkGrowth } from './growth-keeps-tolerance.ts';
+import { checkMoveLimits } from './move-limits.ts';
+import { OutdatedReplicas } from './outdated-replicas.ts';
+import { checkPeerIncarnation } from './peer-incarnation.ts';
+import { Promotions } from './promotions.ts';
+import { ReplicaIds } from './replica-ids.ts';
+import { SettledMembers } from './settled-members.ts';
 
 describe('OutdatedReplicas', () => {
   const map = { shards: [{ id: 1, joining: [{ node: 'n1', replica: 17 }] }] } as unknown as ShardMap;

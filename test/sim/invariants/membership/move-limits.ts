@@ -11,11 +11,11 @@ import {
   type MemberProposal,
   nodesOf,
   type ShardMap,
-} from '../../../../src/shardctrl/index.js';
-import { LeaderScope } from '../../../../src/shardctrl/leader-scope.js';
-import { ChangeRun } from '../../../../src/shardctrl/membership/change-run.js';
-import { spyOn, withSpies } from '../../common/spy.js';
-import { groupName } from '../invariant.js';
+} from '../../../../src/shardctrl/index.ts';
+import { LeaderScope } from '../../../../src/shardctrl/leader-scope.ts';
+import { ChangeRun } from '../../../../src/shardctrl/membership/change-run.ts';
+import { spyOn, withSpies } from '../../common/spy.ts';
+import { groupName } from '../invariant.ts';
 
 type Limits = Pick<DriverSettings, 'movesMax' | 'movesToNodeMax' | 'movesFromNodeMax'>;
 

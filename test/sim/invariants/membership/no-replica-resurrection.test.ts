@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { ShardMap } from '../../../../src/shardctrl/index.js';
-import { NoReplicaResurrection } from './no-replica-resurrection.js';
+import type { ShardMap } from '../../../../src/shardctrl/index.ts';
+import { NoReplicaResurrection } from './no-replica-resurrection.ts';
 
 describe('NoReplicaResurrection', () => {
   const map = { shards: [{ id: 1, members: [{ node: 'n1', replica: 1 }] }] } as unknown as ShardMap;

@@ -2,10 +2,10 @@
  * Checks that a removed shard replica is never created again. It would be empty, under an id that has voted and
  * acknowledged entries. Such a replica is usually removed again soon, so the final checks would miss it.
  */
-import { type GroupId, ReplicaHost, type ReplicaId } from '../../../../src/raft/index.js';
-import { CONTROLLER_GROUP, groupOf, type ShardMap } from '../../../../src/shardctrl/index.js';
-import { beforeCall, withSpies } from '../../common/spy.js';
-import { groupName } from '../invariant.js';
+import { type GroupId, ReplicaHost, type ReplicaId } from '../../../../src/raft/index.ts';
+import { CONTROLLER_GROUP, groupOf, type ShardMap } from '../../../../src/shardctrl/index.ts';
+import { beforeCall, withSpies } from '../../common/spy.ts';
+import { groupName } from '../invariant.ts';
 
 export class NoReplicaResurrection {
   readonly #newestMap: () => ShardMap | null;

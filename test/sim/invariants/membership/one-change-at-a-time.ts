@@ -2,8 +2,8 @@
  * Checks that a leader appends a configuration change only after the previous one is applied (Raft dissertation,
  * section 4.1), and only if the request was based on the current configuration.
  */
-import { type Entry, EntryKind, index, type RaftCore, type Ready } from '../../../../src/raft/core/index.js';
-import type { CoreListener } from '../core-listener.js';
+import { type Entry, EntryKind, index, type RaftCore, type Ready } from '../../../../src/raft/core/index.ts';
+import type { CoreListener } from '../core-listener.ts';
 
 const isChange = ({ kind }: Entry): boolean => kind === EntryKind.ConfChange;
 

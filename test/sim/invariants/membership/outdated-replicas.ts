@@ -2,9 +2,9 @@
  * Checks that a node removes its old replica once its map lists it under a newer replica id and the controller is
  * reachable. Otherwise the membership change is eventually aborted, which the final checks would not notice.
  */
-import type { Replica } from '../../../../src/raft/index.js';
-import { groupOf, type ShardMap } from '../../../../src/shardctrl/index.js';
-import { type ClusterState, groupName, type Invariant, type ReplicaView } from '../invariant.js';
+import type { Replica } from '../../../../src/raft/index.ts';
+import { groupOf, type ShardMap } from '../../../../src/shardctrl/index.ts';
+import { type ClusterState, groupName, type Invariant, type ReplicaView } from '../invariant.ts';
 
 /** Allows for several lost controller requests. */
 const LIMIT_MS = 15_000;

@@ -2,8 +2,8 @@
  * Checks that a new voter was a learner first and had nearly caught up (Raft dissertation, section 4.2.1). Otherwise
  * commits could stall as soon as it counts towards the quorum.
  */
-import type { Replica, ReplicaId } from '../../../../src/raft/index.js';
-import { type ClusterState, groupName, hasUsableState, type Invariant, type ReplicaView } from '../invariant.js';
+import type { Replica, ReplicaId } from '../../../../src/raft/index.ts';
+import { type ClusterState, groupName, hasUsableState, type Invariant, type ReplicaView } from '../invariant.ts';
 
 /** Allowed lag. The implementation allows one or two heartbeats of 100 ms. */
 const MAX_LAG_MS = 1_000;

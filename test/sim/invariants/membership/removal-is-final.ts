@@ -1,6 +1,6 @@
 /** Checks that an incarnation that has left the map never returns to it, nor does an id that was removed permanently. */
-import type { ShardMap } from '../../../../src/shardctrl/index.js';
-import type { Invariant } from '../invariant.js';
+import type { ShardMap } from '../../../../src/shardctrl/index.ts';
+import type { Invariant } from '../invariant.ts';
 
 export class RemovalIsFinal implements Invariant {
   readonly name = 'a removal is final';

@@ -2,8 +2,8 @@
  * Checks that a node with a full disk deletes a voter only after its group has committed the removal. Until then the
  * group counts on the entries that the voter has acknowledged.
  */
-import type { ConfState, ReplicaHost } from '../../../../src/raft/index.js';
-import { type ClusterState, groupName, hasUsableState, type Invariant, type ReplicaView } from '../invariant.js';
+import type { ConfState, ReplicaHost } from '../../../../src/raft/index.ts';
+import { type ClusterState, groupName, hasUsableState, type Invariant, type ReplicaView } from '../invariant.ts';
 
 interface RemovedBeforeDeletedOptions {
   readonly isFull: (node: string) => boolean;

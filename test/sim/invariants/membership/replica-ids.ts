@@ -1,6 +1,6 @@
 /** Checks that a replica id always refers to the same node and never rejoins a group after its removal. */
-import type { NodeId, Replica, ReplicaId } from '../../../../src/raft/index.js';
-import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
+import type { NodeId, Replica, ReplicaId } from '../../../../src/raft/index.ts';
+import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.ts';
 
 interface Group {
   readonly nodes: Map<ReplicaId, NodeId>;

@@ -2,8 +2,8 @@
  * Checks that a replica can reply to every sender it accepts, even one outside its configuration (Raft dissertation,
  * section 4.1). Otherwise a replica that missed a membership change could never catch up from the new leader.
  */
-import { GroupPeers } from '../../../../src/raft/runtime/group-peers.js';
-import { spyOn, withSpies } from '../../common/spy.js';
+import { GroupPeers } from '../../../../src/raft/runtime/group-peers.ts';
+import { spyOn, withSpies } from '../../common/spy.ts';
 
 export class ReplyRoute {
   readonly #failed: (what: string) => void;

@@ -2,8 +2,8 @@
  * Checks that a membership change is reported as settled only once a majority of the new members has persisted its
  * commit. Until then, restarted replicas may fall back to the old configuration and need its voters.
  */
-import type { ConfState, Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
+import type { ConfState, Replica } from '../../../../src/raft/index.ts';
+import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.ts';
 
 /** True if the node has persisted that the entry is committed. */
 export type HasCommitted = (node: string, group: number, index: number) => boolean;

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { encodeCommand, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.js';
-import { type Entry, EntryKind, index, term } from '../../../../src/raft/index.js';
-import type { SlotRanges } from '../../../../src/shardctrl/index.js';
-import { EVERYTHING, put } from '../../../kv/storage/store/support/commands.js';
-import { Machine } from '../../../kv/storage/store/support/machine.js';
-import { exportAll, HANDOFF, keysIn } from '../../../kv/storage/store/support/moves.js';
-import { CommandChecker } from './command-checker.js';
+import { encodeCommand, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.ts';
+import { type Entry, EntryKind, index, term } from '../../../../src/raft/index.ts';
+import type { SlotRanges } from '../../../../src/shardctrl/index.ts';
+import { EVERYTHING, put } from '../../../kv/storage/store/support/commands.ts';
+import { Machine } from '../../../kv/storage/store/support/machine.ts';
+import { exportAll, HANDOFF, keysIn } from '../../../kv/storage/store/support/moves.ts';
+import { CommandChecker } from './command-checker.ts';
 
 const SLOTS: SlotRanges = [[0, 60]];
 const MOVE = 7;

@@ -3,20 +3,20 @@
  * guards table (slot-model.ts) and the command invariants. Later replicas must return the same result for migration
  * steps. Reads are checked against the slot's state on the replica that serves them.
  */
-import { isReserved } from '../../../../src/kv/api/data/reserved-keys.js';
+import { isReserved } from '../../../../src/kv/api/data/reserved-keys.ts';
 import {
   type KvCommand,
   type KvResult,
   KvStateMachine,
   type LookupResult,
-} from '../../../../src/kv/storage/store/index.js';
-import type { Entry, StateEngine, ViewableRows } from '../../../../src/raft/index.js';
-import { type BeginExportCommand, SlotState, slotOfKey } from '../../../../src/shardctrl/index.js';
-import { spyOn, withSpies } from '../../common/spy.js';
-import { groupName } from '../invariant.js';
-import { type SlotStatus, UNOWNED } from './guards-table.js';
-import { type Counters, MonotonicCounters, partsOf } from './monotonic-counters.js';
-import { commandOf, type MachineView, SlotModel } from './slot-model.js';
+} from '../../../../src/kv/storage/store/index.ts';
+import type { Entry, StateEngine, ViewableRows } from '../../../../src/raft/index.ts';
+import { type BeginExportCommand, SlotState, slotOfKey } from '../../../../src/shardctrl/index.ts';
+import { spyOn, withSpies } from '../../common/spy.ts';
+import { groupName } from '../invariant.ts';
+import { type SlotStatus, UNOWNED } from './guards-table.ts';
+import { type Counters, MonotonicCounters, partsOf } from './monotonic-counters.ts';
+import { commandOf, type MachineView, SlotModel } from './slot-model.ts';
 
 interface Group {
   readonly number: number;

@@ -2,7 +2,7 @@
  * The guards table of docs/design/migration.md as data: for each migration step and slot status, the required result
  * and the next status. Deliberately independent of the store's implementation.
  */
-import type { SlotCommand, SlotResponse } from '../../../../src/shardctrl/index.js';
+import type { SlotCommand, SlotResponse } from '../../../../src/shardctrl/index.ts';
 
 export type SlotStateName = 'none' | 'own' | 'exporting' | 'frozen' | 'importing';
 export type OutcomeName = 'open' | 'installed' | 'aborted' | 'undone' | 'given';

@@ -2,8 +2,8 @@
  * Checks that a copy resumes only from a change cursor of the same state machine instance. Each process numbers an
  * export's changes itself, so another leader's cursor could skip some.
  */
-import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
-import { beforeCall, withSpies } from '../../common/spy.js';
+import { KvStateMachine } from '../../../../src/kv/storage/store/index.ts';
+import { beforeCall, withSpies } from '../../common/spy.ts';
 
 export class LocalChangeCursor {
   readonly #failed: (what: string) => void;

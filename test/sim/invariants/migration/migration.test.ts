@@ -1,14 +1,14 @@
 /** Shows each migration invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
-import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
-import type { SlotRanges } from '../../../../src/shardctrl/index.js';
-import type { ReplicaView } from '../invariant.js';
-import { check, view } from '../stubs.js';
-import { LocalChangeCursor } from './local-change-cursor.js';
-import { NoCopyWhileFrozen } from './no-copy-while-frozen.js';
-import { OneOwner } from './one-owner.js';
-import { ReleaseAfterInstall } from './release-after-install.js';
-import { ThawAfterFence } from './thaw-after-fence.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.ts';
+import type { SlotRanges } from '../../../../src/shardctrl/index.ts';
+import type { ReplicaView } from '../invariant.ts';
+import { check, view } from '../stubs.ts';
+import { LocalChangeCursor } from './local-change-cursor.ts';
+import { NoCopyWhileFrozen } from './no-copy-while-frozen.ts';
+import { OneOwner } from './one-owner.ts';
+import { ReleaseAfterInstall } from './release-after-install.ts';
+import { ThawAfterFence } from './thaw-after-fence.ts';
 
 const RESULTS: Readonly<Record<string, string>> = { freeze: 'frozen', thaw: 'thawed', abort_import: 'aborted' };
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
-import { MonotonicCounters } from './monotonic-counters.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.ts';
+import { MonotonicCounters } from './monotonic-counters.ts';
 
 const begin: KvCommand = { kind: 'begin_export', move: 7, slots: [[0, 60]] };
 const install: KvCommand = {

@@ -2,7 +2,7 @@
  * Checks that a shard's clock and revision never decrease, and that an Install raises both to at least the source's.
  * Otherwise an expired key could reappear, or a key's revision could go backwards.
  */
-import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.js';
+import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.ts';
 
 /** The state machine's counters after a command. */
 export interface Counters {

@@ -2,9 +2,9 @@
  * Checks that no driver requests a copy between a cutover and its thaw, when the slots may be frozen. Clients would be
  * blocked for the whole copy, which the simulator's small data would not reveal.
  */
-import { ShardPortAdapter } from '../../../../src/kv/reshard/migration/shard-port-adapter.js';
-import type { MoveId } from '../../../../src/shardctrl/index.js';
-import { beforeCall, spyOn, withSpies } from '../../common/spy.js';
+import { ShardPortAdapter } from '../../../../src/kv/reshard/migration/shard-port-adapter.ts';
+import type { MoveId } from '../../../../src/shardctrl/index.ts';
+import { beforeCall, spyOn, withSpies } from '../../common/spy.ts';
 
 export class NoCopyWhileFrozen {
   readonly #failed: (what: string) => void;

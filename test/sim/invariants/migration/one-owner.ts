@@ -1,7 +1,7 @@
 /** Checks that at most one shard serves a slot at any time, judging each shard by its most advanced replica. */
-import type { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
-import type { SlotRanges } from '../../../../src/shardctrl/index.js';
-import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
+import type { KvStateMachine } from '../../../../src/kv/storage/store/index.ts';
+import type { SlotRanges } from '../../../../src/shardctrl/index.ts';
+import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.ts';
 
 interface ServedSlots {
   applied: number;

@@ -1,5 +1,5 @@
 /** Checks that a source releases slots only after the destination has installed them in the same move. */
-import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
+import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.ts';
 
 export class ReleaseAfterInstall {
   readonly #installed = new Set<number>();

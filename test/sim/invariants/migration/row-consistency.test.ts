@@ -6,13 +6,13 @@ import {
   recordKey,
   slotIndexKey,
   Table,
-} from '../../../../src/kv/storage/store/format/key-layout.js';
-import type { EngineRow } from '../../../../src/raft/index.js';
-import { slotOfKey } from '../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, idempotencyOf, put } from '../../../kv/storage/store/support/commands.js';
-import { Machine } from '../../../kv/storage/store/support/machine.js';
-import { type SlotStatus, UNOWNED } from './guards-table.js';
-import { checkRows } from './row-consistency.js';
+} from '../../../../src/kv/storage/store/format/key-layout.ts';
+import type { EngineRow } from '../../../../src/raft/index.ts';
+import { slotOfKey } from '../../../../src/shardctrl/index.ts';
+import { del, EVERYTHING, idempotencyOf, put } from '../../../kv/storage/store/support/commands.ts';
+import { Machine } from '../../../kv/storage/store/support/machine.ts';
+import { type SlotStatus, UNOWNED } from './guards-table.ts';
+import { checkRows } from './row-consistency.ts';
 
 const OWNED: SlotStatus = { ...UNOWNED, state: 'own' };
 let shard: Machine;

@@ -3,13 +3,13 @@
  * index and expiry rows, with no orphans. No migration rows remain, slot states match the guards table, and each slot's counters
  * and digest match its records.
  */
-import { addHash, digestText } from '../../../../src/kv/api/format/digest.js';
+import { addHash, digestText } from '../../../../src/kv/api/format/digest.ts';
 import {
   hashIdempotency,
   idempotencyFault,
   parseIdempotencyId,
-} from '../../../../src/kv/api/format/idempotency-codec.js';
-import { expiresOf, hashRecord, recordFault, revisionOf } from '../../../../src/kv/api/format/record-codec.js';
+} from '../../../../src/kv/api/format/idempotency-codec.ts';
+import { expiresOf, hashRecord, recordFault, revisionOf } from '../../../../src/kv/api/format/record-codec.ts';
 import {
   decodeKeyExpiry,
   idOfIdempotencyRow,
@@ -18,9 +18,9 @@ import {
   subjectOfExpiry,
   Table,
   timeOfExpiry,
-} from '../../../../src/kv/storage/store/format/key-layout.js';
-import { SlotControl } from '../../../../src/kv/storage/store/state/slot-control.js';
-import type { EngineRow } from '../../../../src/raft/index.js';
+} from '../../../../src/kv/storage/store/format/key-layout.ts';
+import { SlotControl } from '../../../../src/kv/storage/store/state/slot-control.ts';
+import type { EngineRow } from '../../../../src/raft/index.ts';
 import {
   MoveOutcome,
   SLOT_COUNT,
@@ -28,9 +28,9 @@ import {
   SlotState,
   type SlotTotals,
   slotOfKey,
-} from '../../../../src/shardctrl/index.js';
-import { type OutcomeName, type SlotStatus, UNOWNED } from './guards-table.js';
-import { STATES } from './slot-model.js';
+} from '../../../../src/shardctrl/index.ts';
+import { type OutcomeName, type SlotStatus, UNOWNED } from './guards-table.ts';
+import { STATES } from './slot-model.ts';
 
 /** The part of the state machine that the check needs. */
 export interface SumsView {

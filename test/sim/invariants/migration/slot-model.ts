@@ -2,14 +2,14 @@
  * A reference model of one shard's slot states. Replays the shard's log through the guards table and compares each
  * result. It holds no records, so it gets digests from the real state machine.
  */
-import { decodeCommand, isWrite, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.js';
+import { decodeCommand, isWrite, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.ts';
 import {
   type BeginExportCommand,
   SLOT_COUNT,
   type SlotRanges,
   SlotState,
   slotOfKey,
-} from '../../../../src/shardctrl/index.js';
+} from '../../../../src/shardctrl/index.ts';
 import {
   type Cell,
   cell,
@@ -18,7 +18,7 @@ import {
   type SlotStatus,
   servesWrites,
   UNOWNED,
-} from './guards-table.js';
+} from './guards-table.ts';
 
 /** The part of `KvStateMachine` that the model needs. */
 export interface MachineView {

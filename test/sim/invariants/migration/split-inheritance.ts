@@ -3,11 +3,11 @@
  * and counters that the source had at `begin_export`, and nothing else of it. Also checks that no request waits for a
  * fork: the slots freeze only after the new shard has committed an entry.
  */
-import { kvMachineOf } from '../../../../src/kv/cluster/replica/state-access.js';
-import type { KvCommand, KvResult, KvStateMachine } from '../../../../src/kv/storage/store/index.js';
-import { ALL_SLOTS, type BeginExportCommand, SlotState } from '../../../../src/shardctrl/index.js';
-import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
-import type { CommandInvariant, SourceAtFork } from './command-checker.js';
+import { kvMachineOf } from '../../../../src/kv/cluster/replica/state-access.ts';
+import type { KvCommand, KvResult, KvStateMachine } from '../../../../src/kv/storage/store/index.ts';
+import { ALL_SLOTS, type BeginExportCommand, SlotState } from '../../../../src/shardctrl/index.ts';
+import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.ts';
+import type { CommandInvariant, SourceAtFork } from './command-checker.ts';
 
 interface Split extends BeginExportCommand, SourceAtFork {
   hasCommitted: boolean;

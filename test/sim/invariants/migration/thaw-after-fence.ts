@@ -2,7 +2,7 @@
  * Checks that a source resumes serving frozen slots only after the destination has fenced that round or aborted
  * (`TH_PROOF` and `UN_PROOF` in the model). Otherwise a delayed Install would create two owners.
  */
-import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.js';
+import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.ts';
 
 /** The round in which a source freezes an orphaned move on its own. It is never installed. */
 const OWN_ROUND = 1_000_000;

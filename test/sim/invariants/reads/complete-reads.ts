@@ -1,6 +1,6 @@
 /** Checks that a linearizable read is served from a state that includes every entry committed before it started. */
-import type { GroupId } from '../../../../src/raft/index.js';
-import { groupName } from '../invariant.js';
+import type { GroupId } from '../../../../src/raft/index.ts';
+import { groupName } from '../invariant.ts';
 
 export class CompleteReads {
   readonly #committed: (group: GroupId) => number;

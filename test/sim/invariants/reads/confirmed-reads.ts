@@ -11,8 +11,8 @@ import {
   type RaftCore,
   type ReadIndexResponse,
   type Ready,
-} from '../../../../src/raft/core/index.js';
-import { type CoreListener, isQuorum } from '../core-listener.js';
+} from '../../../../src/raft/core/index.ts';
+import { type CoreListener, isQuorum } from '../core-listener.ts';
 
 type Core = Pick<RaftCore, 'id' | 'conf'>;
 

@@ -3,12 +3,12 @@
  * staleness-bound.ts catches this only if a heartbeat is delayed for seconds while entries commit.
  */
 
-import { type Heartbeat, type Message, MessageType } from '../../../../src/raft/core/index.js';
-import { Replica } from '../../../../src/raft/runtime/replica.js';
-import { MAX_CLOCK_DRIFT } from '../../common/constants.js';
-import { beforeCall, withSpies } from '../../common/spy.js';
-import type { CoreListener } from '../core-listener.js';
-import { type ClusterState, groupName, type Invariant } from '../invariant.js';
+import { type Heartbeat, type Message, MessageType } from '../../../../src/raft/core/index.ts';
+import { Replica } from '../../../../src/raft/runtime/replica.ts';
+import { MAX_CLOCK_DRIFT } from '../../common/constants.ts';
+import { beforeCall, withSpies } from '../../common/spy.ts';
+import type { CoreListener } from '../core-listener.ts';
+import { type ClusterState, groupName, type Invariant } from '../invariant.ts';
 
 /** Nodes sample their clocks once a tick. */
 const TOLERANCE_MS = 300;

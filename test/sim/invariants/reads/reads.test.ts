@@ -1,11 +1,11 @@
 /** Shows each read invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
-import { type ConfState, index, type Message, MessageType } from '../../../../src/raft/core/index.js';
-import type { ReplicaView } from '../invariant.js';
-import { view } from '../stubs.js';
-import { CompleteReads } from './complete-reads.js';
-import { ConfirmedReads } from './confirmed-reads.js';
-import { StalenessBound } from './staleness-bound.js';
+import { type ConfState, index, type Message, MessageType } from '../../../../src/raft/core/index.ts';
+import type { ReplicaView } from '../invariant.ts';
+import { view } from '../stubs.ts';
+import { CompleteReads } from './complete-reads.ts';
+import { ConfirmedReads } from './confirmed-reads.ts';
+import { StalenessBound } from './staleness-bound.ts';
 
 const { HeartbeatResponse, ReadIndex, ReadIndexResponse } = MessageType;
 const NOTHING = { reads: [], messages: [], messagesAfterAppend: [] };

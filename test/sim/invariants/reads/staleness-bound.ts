@@ -2,7 +2,7 @@
  * Checks the staleness that a replica reports, on which bounded stale reads rely: it must have applied everything that
  * was committed that long ago. This includes a new leader that has not yet learned the commit index.
  */
-import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
+import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.ts';
 
 /** A deposed leader may keep reaching followers for an election timeout, and nodes sample their clocks once a tick. */
 const TOLERANCE_MS = 1_300;

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { WaitingReads } from './waiting-reads.js';
+import { WaitingReads } from './waiting-reads.ts';
 
 it('tracks the count and oldest start time of reads that complete out of order', () => {
   const events: string[] = [];

@@ -1,5 +1,5 @@
 /** Tracks the reads waiting at one replica. Kept cheap, because `read_flood` sends tens of thousands at once. */
-import type { Replica } from '../../../../src/raft/index.js';
+import type { Replica } from '../../../../src/raft/index.ts';
 
 type Waiter = Parameters<Replica['read']>[0];
 

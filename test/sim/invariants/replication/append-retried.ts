@@ -1,7 +1,7 @@
 /** Checks that a leader keeps sending Appends to a responsive follower that lags, since earlier ones may be lost. */
-import { type Message, MessageType, type RaftCore, type Ready } from '../../../../src/raft/core/index.js';
-import { TICKS_PER_HEARTBEAT } from '../../../../src/raft/runtime/context/environment.js';
-import type { CoreListener } from '../core-listener.js';
+import { type Message, MessageType, type RaftCore, type Ready } from '../../../../src/raft/core/index.ts';
+import { TICKS_PER_HEARTBEAT } from '../../../../src/raft/runtime/context/environment.ts';
+import type { CoreListener } from '../core-listener.ts';
 
 const LIMIT_TICKS = 5 * TICKS_PER_HEARTBEAT;
 

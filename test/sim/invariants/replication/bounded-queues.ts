@@ -4,12 +4,12 @@
  *
  * The engine write backlog and the snapshot window are too large for the simulated load to fill. Unit tests cover them.
  */
-import { type Entry, EntryKind, index, type Progress } from '../../../../src/raft/index.js';
-import { Replica } from '../../../../src/raft/runtime/replica.js';
-import { spyOn, withSpies } from '../../common/spy.js';
-import { type ClusterState, groupName, type Invariant, type ReplicaView } from '../invariant.js';
-import type { CompleteReads } from '../reads/complete-reads.js';
-import { WaitingReads } from '../reads/waiting-reads.js';
+import { type Entry, EntryKind, index, type Progress } from '../../../../src/raft/index.ts';
+import { Replica } from '../../../../src/raft/runtime/replica.ts';
+import { spyOn, withSpies } from '../../common/spy.ts';
+import { type ClusterState, groupName, type Invariant, type ReplicaView } from '../invariant.ts';
+import type { CompleteReads } from '../reads/complete-reads.ts';
+import { WaitingReads } from '../reads/waiting-reads.ts';
 
 export interface QueueLimits {
   readonly maxInflightMessages: number;

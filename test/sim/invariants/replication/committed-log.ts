@@ -3,9 +3,9 @@
  * same entry at each index, and a leader must hold every entry committed in an earlier term. A leader elected by
  * delayed votes need not hold entries committed in later terms.
  */
-import { crc32c } from '@node-rs/crc32';
-import { index, type Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, groupName, type Invariant } from '../invariant.js';
+import { crc32c } from 'node:zlib';
+import { index, type Replica } from '../../../../src/raft/index.ts';
+import { type ClusterState, groupName, type Invariant } from '../invariant.ts';
 
 interface CommittedEntries {
   /** By index, from 1 or from the split that created the group. */

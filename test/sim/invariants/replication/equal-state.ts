@@ -2,9 +2,9 @@
  * Checks that replicas at the same applied index have the same state. The state hash covers only rows, so the
  * controller's in-memory state is compared as well.
  */
-import type { Replica } from '../../../../src/raft/index.js';
-import type { ControllerStateMachine } from '../../../../src/shardctrl/index.js';
-import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
+import type { Replica } from '../../../../src/raft/index.ts';
+import type { ControllerStateMachine } from '../../../../src/shardctrl/index.ts';
+import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.ts';
 
 /** Number of recent indexes retained per group. Replicas further apart are not compared. */
 const KEPT = 4_000;

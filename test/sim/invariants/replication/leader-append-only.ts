@@ -1,6 +1,6 @@
 /** Checks that a leader never overwrites or removes entries in its log (Raft dissertation, figure 3.2). */
-import { index, type Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, groupName, type Invariant } from '../invariant.js';
+import { index, type Replica } from '../../../../src/raft/index.ts';
+import { type ClusterState, groupName, type Invariant } from '../invariant.ts';
 
 interface Seen {
   readonly term: number;

@@ -2,8 +2,8 @@
  * Checks that two logs with an entry of the same index and term agree up to that entry (Raft dissertation, figure 3.2).
  * Compares the uncompacted overlap, from the end backwards.
  */
-import { index, type Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, groupName, type Invariant } from '../invariant.js';
+import { index, type Replica } from '../../../../src/raft/index.ts';
+import { type ClusterState, groupName, type Invariant } from '../invariant.ts';
 
 export class LogMatching implements Invariant {
   readonly name = 'log matching';

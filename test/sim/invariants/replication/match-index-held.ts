@@ -2,8 +2,8 @@
  * Checks that a follower holds all entries up to its leader's match index, since commits rely on that. A rolled-back
  * follower is exempt only until a heartbeat carries a commit index beyond its log, which must expose the rollback.
  */
-import type { Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, groupName, type Invariant, type ReplicaView } from '../invariant.js';
+import type { Replica } from '../../../../src/raft/index.ts';
+import { type ClusterState, groupName, type Invariant, type ReplicaView } from '../invariant.ts';
 
 /** Checks with recent leader contact after which a rollback must have been detected. */
 const MAX_CHECKS = 8;

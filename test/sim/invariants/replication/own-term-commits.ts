@@ -2,8 +2,8 @@
  * Checks that a leader commits by counting replicas only for entries of its own term (Raft dissertation, section
  * 3.6.2). Actually losing an entry that way takes three more elections (figure 3.7).
  */
-import type { Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, groupName, type Invariant } from '../invariant.js';
+import type { Replica } from '../../../../src/raft/index.ts';
+import { type ClusterState, groupName, type Invariant } from '../invariant.ts';
 
 export class OwnTermCommits implements Invariant {
   readonly name = 'leaders commit in their own term';

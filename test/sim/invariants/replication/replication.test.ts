@@ -1,12 +1,12 @@
 /** Shows each replication invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
-import { EntryKind } from '../../../../src/raft/index.js';
-import type { ClusterState } from '../invariant.js';
-import { check, view } from '../stubs.js';
-import { BoundedQueues } from './bounded-queues.js';
-import { LeaderAppendOnly } from './leader-append-only.js';
-import { MatchIndexHeld } from './match-index-held.js';
-import { OwnTermCommits } from './own-term-commits.js';
+import { EntryKind } from '../../../../src/raft/index.ts';
+import type { ClusterState } from '../invariant.ts';
+import { check, view } from '../stubs.ts';
+import { BoundedQueues } from './bounded-queues.ts';
+import { LeaderAppendOnly } from './leader-append-only.ts';
+import { MatchIndexHeld } from './match-index-held.ts';
+import { OwnTermCommits } from './own-term-commits.ts';
 
 describe('OwnTermCommits', () => {
   it.each([

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import type { KvCommand, KvResult, Vote } from '../../../../src/kv/storage/store/index.js';
-import { EVERYTHING, part, put } from '../../../kv/storage/store/support/commands.js';
-import { AtomicCommit } from './atomic-commit.js';
+import type { KvCommand, KvResult, Vote } from '../../../../src/kv/storage/store/index.ts';
+import { EVERYTHING, part, put } from '../../../kv/storage/store/support/commands.ts';
+import { AtomicCommit } from './atomic-commit.ts';
 
 type Step = [KvCommand, KvResult, number];
 

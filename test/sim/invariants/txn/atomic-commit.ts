@@ -3,9 +3,9 @@
  * writes and a freeze, that all of them are held at the decision, and that every participant applies that decision
  * before it is forgotten.
  */
-import { slotOfRange } from '../../../../src/kv/api/data/key-range.js';
-import type { KeyRange } from '../../../../src/kv/api/data/keys.js';
-import { entryKey } from '../../../../src/kv/api/data/log-keys.js';
+import { slotOfRange } from '../../../../src/kv/api/data/key-range.ts';
+import type { KeyRange } from '../../../../src/kv/api/data/keys.ts';
+import { entryKey } from '../../../../src/kv/api/data/log-keys.ts';
 import {
   type Decision,
   isWrite,
@@ -14,9 +14,9 @@ import {
   type KvResult,
   type TxnPart,
   txnName,
-} from '../../../../src/kv/storage/store/index.js';
-import { containsSlot, type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
-import type { CommandInvariant } from '../migration/command-checker.js';
+} from '../../../../src/kv/storage/store/index.ts';
+import { containsSlot, type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.ts';
+import type { CommandInvariant } from '../migration/command-checker.ts';
 
 interface PreparedPart {
   readonly txn: string;

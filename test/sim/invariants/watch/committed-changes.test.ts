@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { CommittedChanges, WatchChecker } from './committed-changes.js';
+import { CommittedChanges, WatchChecker } from './committed-changes.ts';
 
 const put = (revision: number, value = 'v') => ({ event: 'put', key: 'k', revision: `${revision}`, value });
 const SYNCED = { event: 'synced' };

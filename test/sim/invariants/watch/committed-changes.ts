@@ -3,16 +3,16 @@
  * that replicas write, so they do not depend on the change history under test.
  */
 
-import { decodeRecord, revisionOf } from '../../../../src/kv/api/format/record-codec.js';
-import { MAX_KEY_BYTES } from '../../../../src/kv/api/limits/cluster-limits.js';
-import { TAG_AT } from '../../../../src/kv/storage/store/format/command-fields.js';
-import { Table } from '../../../../src/kv/storage/store/format/key-layout.js';
-import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
-import { page } from '../../../../src/kv/storage/store/migration/page-command.js';
-import { txnFinish } from '../../../../src/kv/storage/store/txn/participant-commands.js';
-import { AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
-import type { ReceivedEvent } from '../../../support/watch-events.js';
-import { beforeCall, withSpies } from '../../common/spy.js';
+import { decodeRecord, revisionOf } from '../../../../src/kv/api/format/record-codec.ts';
+import { MAX_KEY_BYTES } from '../../../../src/kv/api/limits/cluster-limits.ts';
+import { TAG_AT } from '../../../../src/kv/storage/store/format/command-fields.ts';
+import { Table } from '../../../../src/kv/storage/store/format/key-layout.ts';
+import { KvStateMachine } from '../../../../src/kv/storage/store/index.ts';
+import { page } from '../../../../src/kv/storage/store/migration/page-command.ts';
+import { txnFinish } from '../../../../src/kv/storage/store/txn/participant-commands.ts';
+import { AppliedState } from '../../../../src/raft/runtime/apply/applied-state.ts';
+import type { ReceivedEvent } from '../../../support/watch-events.ts';
+import { beforeCall, withSpies } from '../../common/spy.ts';
 
 export interface Change {
   /** The number of earlier changes to all keys. */

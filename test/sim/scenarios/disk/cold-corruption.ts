@@ -1,11 +1,11 @@
 /** Corrupts a record that no client reads. Scheduled verification must rebuild the replica and then find it clean. */
-import { controllerMachineOf } from '../../../../src/kv/cluster/map/controller-service.js';
-import { recordKey } from '../../../../src/kv/storage/store/format/key-layout.js';
-import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { newestLeaderOf } from '../../invariants/invariant.js';
-import { healthyShards } from '../helpers/healthy-shards.js';
-import { SlotWriter } from '../helpers/slot-writer.js';
-import type { Scenario } from '../scenario.js';
+import { controllerMachineOf } from '../../../../src/kv/cluster/map/controller-service.ts';
+import { recordKey } from '../../../../src/kv/storage/store/format/key-layout.ts';
+import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.ts';
+import { newestLeaderOf } from '../../invariants/invariant.ts';
+import { healthyShards } from '../helpers/healthy-shards.ts';
+import { SlotWriter } from '../helpers/slot-writer.ts';
+import type { Scenario } from '../scenario.ts';
 
 /** Enough for the record to reach every engine. */
 const SETTLE_MS = 1_000;

@@ -3,13 +3,13 @@
  * has recovered, no power cut may bring the half-finished segment back.
  */
 
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { SEGMENT_BYTES } from '../../../support/sim-log.js';
-import type { CrashPoint, SimNode } from '../../cluster/sim-node.js';
-import { leaderOf } from '../../invariants/invariant.js';
-import { put, remove, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
-import { awaitSettled } from '../helpers/membership.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { SEGMENT_BYTES } from '../../../support/sim-log.ts';
+import type { CrashPoint, SimNode } from '../../cluster/sim-node.ts';
+import { leaderOf } from '../../invariants/invariant.ts';
+import { put, remove, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.ts';
+import { awaitSettled } from '../helpers/membership.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 /** The leader resends the entry, so the follower starts the segment again in each round. */
 const ROUNDS = 3;

@@ -3,18 +3,18 @@
  * segments on disk. If an idle group compacts while its entries are being copied, the compacted entries must not
  * return.
  */
-import type { KvRequest } from '../../../../src/kv/api/index.js';
-import { RecordType, recordsOf } from '../../../../src/raft/log/segments/record-codec.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { ControllerStateMachine } from '../../../../src/shardctrl/index.js';
-import type { DiskCopy } from '../../../support/disk.js';
-import { recoverFrom, SEGMENT_BYTES } from '../../../support/sim-log.js';
-import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import { isBatchAt } from '../../invariants/durability/synced-offset.js';
-import { leaderOf } from '../../invariants/invariant.js';
-import { put, remove, type ShardWithKeys, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import type { KvRequest } from '../../../../src/kv/api/index.ts';
+import { RecordType, recordsOf } from '../../../../src/raft/log/segments/record-codec.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { ControllerStateMachine } from '../../../../src/shardctrl/index.ts';
+import type { DiskCopy } from '../../../support/disk.ts';
+import { recoverFrom, SEGMENT_BYTES } from '../../../support/sim-log.ts';
+import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import { isBatchAt } from '../../invariants/durability/synced-offset.ts';
+import { leaderOf } from '../../invariants/invariant.ts';
+import { put, remove, type ShardWithKeys, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 /** Below this range an idle shard has too little to copy in several steps; above it a busy shard never compacts. */
 const LOG_BYTES = { min: 4_000, max: 20_000 };

@@ -3,11 +3,11 @@
  * deletes must always work.
  */
 
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { shardName } from '../../../../src/shardctrl/index.js';
-import { areConnected } from '../../cluster/connections.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import type { SimNode } from '../../cluster/sim-node.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { shardName } from '../../../../src/shardctrl/index.ts';
+import { areConnected } from '../../cluster/connections.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
 import {
   awaited,
   get,
@@ -17,9 +17,9 @@ import {
   send,
   sendAll,
   shardsWithKeys,
-} from '../helpers/direct-requests.js';
-import { membersOf } from '../helpers/membership.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+} from '../helpers/direct-requests.ts';
+import { membersOf } from '../helpers/membership.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 /** Nodes report their disk status once a second, possibly on a slow clock. */
 const PROPAGATION_MS = 1_300;

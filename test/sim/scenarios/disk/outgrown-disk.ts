@@ -3,11 +3,11 @@
  * disk is full, and the shard must regain its size afterwards without reusing the replica's id.
  */
 
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { groupOf, hasReplicaOn, shardName } from '../../../../src/shardctrl/index.js';
-import { awaited, get, put, remove, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
-import { awaitSettled, isFaultTolerant, MIN_MEMBERS, mapOf } from '../helpers/membership.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { groupOf, hasReplicaOn, shardName } from '../../../../src/shardctrl/index.ts';
+import { awaited, get, put, remove, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.ts';
+import { awaitSettled, isFaultTolerant, MIN_MEMBERS, mapOf } from '../helpers/membership.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 /** More than the log has preallocated. */
 const VALUE_BYTES = 10_000;

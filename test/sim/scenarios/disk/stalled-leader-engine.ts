@@ -2,11 +2,11 @@
  * Stalls the engine of a shard's leader while its log works. The node keeps sending heartbeats and committing entries,
  * so only the health check can make it unready and move its leadership.
  */
-import { shardName } from '../../../../src/shardctrl/index.js';
-import type { SimEngine } from '../../../support/engine/sim-engine-handle.js';
-import { healthyShards } from '../helpers/healthy-shards.js';
-import { SlotWriter } from '../helpers/slot-writer.js';
-import type { Scenario } from '../scenario.js';
+import { shardName } from '../../../../src/shardctrl/index.ts';
+import type { SimEngine } from '../../../support/engine/sim-engine-handle.ts';
+import { healthyShards } from '../helpers/healthy-shards.ts';
+import { SlotWriter } from '../helpers/slot-writer.ts';
+import type { Scenario } from '../scenario.ts';
 
 /** The write is buffered for 1 s and then hangs for 5 s. The rest allows for the transfer and for slow clocks. */
 const LIMIT_MS = 15_000;

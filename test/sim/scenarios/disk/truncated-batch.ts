@@ -3,17 +3,17 @@
  * truncated in the middle of that batch (Raft dissertation, section 3.5) and must still recover.
  */
 
-import { MessageType } from '../../../../src/raft/core/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { dropMessages } from '../../../support/transport/raft-frames.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { groupName } from '../../invariants/invariant.js';
-import { writeAtSuccessor } from '../helpers/depose-leader.js';
-import { put, send } from '../helpers/direct-requests.js';
-import { healthyShards } from '../helpers/healthy-shards.js';
-import { awaitSettled } from '../helpers/membership.js';
-import { SlotWriter } from '../helpers/slot-writer.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import { MessageType } from '../../../../src/raft/core/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { dropMessages } from '../../../support/transport/raft-frames.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { groupName } from '../../invariants/invariant.ts';
+import { writeAtSuccessor } from '../helpers/depose-leader.ts';
+import { put, send } from '../helpers/direct-requests.ts';
+import { healthyShards } from '../helpers/healthy-shards.ts';
+import { awaitSettled } from '../helpers/membership.ts';
+import { SlotWriter } from '../helpers/slot-writer.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 export const truncatedBatch: Scenario = { randomLabel: 'half a batch is kept', probability: 0.1, play };
 

@@ -2,13 +2,13 @@
  * Verifies a shard while a follower's engine is stalled and one key is rewritten. Different values are then in flight,
  * queued before the checkpoint and queued after it. Applying must see the newest, and verification the checkpoint's.
  */
-import type { SimEngine } from '../../../support/engine/sim-engine-handle.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { FinalVerification } from '../../final-checks/final-verification.js';
-import { healthyShards } from '../helpers/healthy-shards.js';
-import { awaitSettled } from '../helpers/membership.js';
-import { SlotWriter } from '../helpers/slot-writer.js';
-import type { Scenario } from '../scenario.js';
+import type { SimEngine } from '../../../support/engine/sim-engine-handle.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { FinalVerification } from '../../final-checks/final-verification.ts';
+import { healthyShards } from '../helpers/healthy-shards.ts';
+import { awaitSettled } from '../helpers/membership.ts';
+import { SlotWriter } from '../helpers/slot-writer.ts';
+import type { Scenario } from '../scenario.ts';
 
 /** Too large for the row cache, which would hide where a row is read from. */
 const VALUE_BYTES = 4_200;

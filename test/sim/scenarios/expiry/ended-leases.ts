@@ -1,14 +1,14 @@
 /** Ends a lease while one of its shards is unavailable. Random faults hit nodes, and so mostly all shards or none. */
-import { EndedLeases } from '../../../../src/kv/data/lease/ended-leases.js';
-import { countSlots } from '../../../../src/shardctrl/index.js';
-import { dropMessages } from '../../../support/transport/raft-frames.js';
-import { ENDED_LEASES } from '../../../workloads/ended-leases.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { spyOn, withSpies } from '../../common/spy.js';
-import { complete, keysOf } from '../helpers/client-requests.js';
-import { healthyShards } from '../helpers/healthy-shards.js';
-import { plainClientOf, sleep } from '../helpers/plain-requests.js';
-import type { Scenario } from '../scenario.js';
+import { EndedLeases } from '../../../../src/kv/data/lease/ended-leases.ts';
+import { countSlots } from '../../../../src/shardctrl/index.ts';
+import { dropMessages } from '../../../support/transport/raft-frames.ts';
+import { ENDED_LEASES } from '../../../workloads/ended-leases.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { spyOn, withSpies } from '../../common/spy.ts';
+import { complete, keysOf } from '../helpers/client-requests.ts';
+import { healthyShards } from '../helpers/healthy-shards.ts';
+import { plainClientOf, sleep } from '../helpers/plain-requests.ts';
+import type { Scenario } from '../scenario.ts';
 
 /** Outlasts the election and a waiter's poll, so that the client's requests reach the shard before the cleanup. */
 const CLEANUP_DELAY_MS = 5_000;

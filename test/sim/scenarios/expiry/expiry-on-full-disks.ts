@@ -3,12 +3,12 @@
  * stop returning it, and the shard must recover once there is space.
  */
 
-import type { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { SIM_EPOCH_MS } from '../../../support/clock.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import { awaited, contextOf, get, put, remove, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import type { KvStateMachine } from '../../../../src/kv/storage/store/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { SIM_EPOCH_MS } from '../../../support/clock.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import { awaited, contextOf, get, put, remove, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 /** Longer than the write takes on disks with 150 ms syncs. */
 const TTL_MS = 600;

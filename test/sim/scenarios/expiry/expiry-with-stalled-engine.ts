@@ -2,13 +2,13 @@
  * Checks that a key expires even if its row had not reached the engine when the leader scanned for expired keys. It is
  * the last write, so no later expiry can trigger the scan that would hide the bug.
  */
-import { keyAfter, recordKey } from '../../../../src/kv/storage/store/format/key-layout.js';
-import { shardName } from '../../../../src/shardctrl/index.js';
-import type { SimEngine } from '../../../support/engine/sim-engine-handle.js';
-import { newestLeaderOf, type ReplicaView } from '../../invariants/invariant.js';
-import { clientOf, complete, keysOf } from '../helpers/client-requests.js';
-import { healthyMap } from '../helpers/healthy-map.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import { keyAfter, recordKey } from '../../../../src/kv/storage/store/format/key-layout.ts';
+import { shardName } from '../../../../src/shardctrl/index.ts';
+import type { SimEngine } from '../../../support/engine/sim-engine-handle.ts';
+import { newestLeaderOf, type ReplicaView } from '../../invariants/invariant.ts';
+import { clientOf, complete, keysOf } from '../helpers/client-requests.ts';
+import { healthyMap } from '../helpers/healthy-map.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 const TTL_MS = [100, 300] as const;
 /** Longer than the 100 ms expiry scan interval. */

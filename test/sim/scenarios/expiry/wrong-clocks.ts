@@ -2,11 +2,11 @@
  * Sets wall clocks far from true time: one while another node is away, one across a restart of all nodes, or all of them.
  * Keys that are written meanwhile and afterwards must live for their TTL, and not much longer.
  */
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import { awaited, get, put, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import { awaited, get, put, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 const YEAR_MS = 365 * 86_400_000;
 const ERRORS_MS = [-YEAR_MS, -60_000, -3_000, 3_000, 60_000, YEAR_MS];

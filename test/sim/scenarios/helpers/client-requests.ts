@@ -1,10 +1,10 @@
 /** Helpers for sending client requests from a scenario and waiting for their results. */
 
-import type { QuorateClient } from '../../../../src/kv/client/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { containsSlot, type ShardEntry, type ShardMap, slotOfKey } from '../../../../src/shardctrl/index.js';
-import { RECOVERY_TIMEOUT_MS, type RunContext } from '../../cluster/run-context.js';
-import type { ScenarioContext } from '../scenario.js';
+import type { QuorateClient } from '../../../../src/kv/client/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { containsSlot, type ShardEntry, type ShardMap, slotOfKey } from '../../../../src/shardctrl/index.ts';
+import { RECOVERY_TIMEOUT_MS, type RunContext } from '../../cluster/run-context.ts';
+import type { ScenarioContext } from '../scenario.ts';
 
 /** Enough for several elections. */
 export const REQUEST_TIMEOUT_MS = 20_000;

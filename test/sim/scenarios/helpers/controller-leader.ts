@@ -2,11 +2,11 @@
  * Restarts the controller's drivers by changing its leader. The membership driver reads its settings at startup and
  * remembers failed nodes for ten minutes, so some scenarios need a fresh one.
  */
-import type { NodeId } from '../../../../src/raft/index.js';
-import { CONTROLLER_GROUP, DRIVER_DEFAULTS } from '../../../../src/shardctrl/index.js';
-import type { RunContext } from '../../cluster/run-context.js';
-import { newestLeaderOf } from '../../invariants/invariant.js';
-import { leaderNodeOf, membersOf } from './membership.js';
+import type { NodeId } from '../../../../src/raft/index.ts';
+import { CONTROLLER_GROUP, DRIVER_DEFAULTS } from '../../../../src/shardctrl/index.ts';
+import type { RunContext } from '../../cluster/run-context.ts';
+import { newestLeaderOf } from '../../invariants/invariant.ts';
+import { leaderNodeOf, membersOf } from './membership.ts';
 
 const TRANSFER_MS = 3_000;
 

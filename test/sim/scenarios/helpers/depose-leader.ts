@@ -1,10 +1,10 @@
 /** Helpers for replacing a leader without letting it notice. */
-import type { GroupId, NodeId } from '../../../../src/raft/index.js';
-import { dropMessages } from '../../../support/transport/raft-frames.js';
-import { newestLeaderOf, type ReplicaView } from '../../invariants/invariant.js';
-import type { ScenarioContext } from '../scenario.js';
-import type { HealthyShard } from './healthy-shards.js';
-import type { SlotWriter } from './slot-writer.js';
+import type { GroupId, NodeId } from '../../../../src/raft/index.ts';
+import { dropMessages } from '../../../support/transport/raft-frames.ts';
+import { newestLeaderOf, type ReplicaView } from '../../invariants/invariant.ts';
+import type { ScenarioContext } from '../scenario.ts';
+import type { HealthyShard } from './healthy-shards.ts';
+import type { SlotWriter } from './slot-writer.ts';
 
 const ELECTION_MS = 5_000;
 

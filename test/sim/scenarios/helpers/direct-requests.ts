@@ -1,10 +1,10 @@
 /** Sends key requests directly to a node's service, bypassing the client and HTTP. */
-import type { KvOutcome, KvRequest } from '../../../../src/kv/api/index.js';
-import { containsSlot, slotOfKey } from '../../../../src/shardctrl/index.js';
-import type { RunContext } from '../../cluster/run-context.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import { complete } from './client-requests.js';
-import { healthyMap } from './healthy-map.js';
+import type { KvOutcome, KvRequest } from '../../../../src/kv/api/index.ts';
+import { containsSlot, slotOfKey } from '../../../../src/shardctrl/index.ts';
+import type { RunContext } from '../../cluster/run-context.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import { complete } from './client-requests.ts';
+import { healthyMap } from './healthy-map.ts';
 
 export interface ShardWithKeys {
   readonly id: number;

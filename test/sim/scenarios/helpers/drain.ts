@@ -3,14 +3,14 @@
  * replica.
  */
 
-import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import type { NodeId } from '../../../../src/raft/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { groupsOf, type ShardMap } from '../../../../src/shardctrl/index.js';
-import { requestedMethod } from '../../../support/transport/rpc-frames.js';
-import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { RECOVERY_TIMEOUT_MS, type RunContext } from '../../cluster/run-context.js';
-import { isFaultTolerant, MIN_MEMBERS, mapOf, tryAdmin } from './membership.js';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import type { NodeId } from '../../../../src/raft/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { groupsOf, type ShardMap } from '../../../../src/shardctrl/index.ts';
+import { requestedMethod } from '../../../support/transport/rpc-frames.ts';
+import { TIMEOUT_MS } from '../../cluster/admin-calls.ts';
+import { RECOVERY_TIMEOUT_MS, type RunContext } from '../../cluster/run-context.ts';
+import { isFaultTolerant, MIN_MEMBERS, mapOf, tryAdmin } from './membership.ts';
 
 const DELAY_PROBABILITY = 0.6;
 /** Longer than the 1 s interval at which the driver checks whether the node can be removed. */

@@ -1,7 +1,7 @@
 /** The precondition of most scenarios: a cluster that can tolerate one more fault. */
-import type { ShardMap } from '../../../../src/shardctrl/index.js';
-import { newestMap } from '../../cluster/newest-map.js';
-import type { RunContext } from '../../cluster/run-context.js';
+import type { ShardMap } from '../../../../src/shardctrl/index.ts';
+import { newestMap } from '../../cluster/newest-map.ts';
+import type { RunContext } from '../../cluster/run-context.ts';
 
 /** Returns the newest map, or null if any of its nodes is down or damaged. */
 export function healthyMap({ cluster }: RunContext): ShardMap | null {

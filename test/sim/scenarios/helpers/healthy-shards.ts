@@ -1,8 +1,8 @@
 /** Finds shards with all members running, for scenarios that take one member away. */
-import type { ShardMap } from '../../../../src/shardctrl/index.js';
-import type { RunContext } from '../../cluster/run-context.js';
-import { newestLeaderOf, type ReplicaView } from '../../invariants/invariant.js';
-import { healthyMap } from './healthy-map.js';
+import type { ShardMap } from '../../../../src/shardctrl/index.ts';
+import type { RunContext } from '../../cluster/run-context.ts';
+import { newestLeaderOf, type ReplicaView } from '../../invariants/invariant.ts';
+import { healthyMap } from './healthy-map.ts';
 
 export interface HealthyShard extends Pick<ShardMap['shards'][number], 'id' | 'slots'> {
   readonly leader: ReplicaView;

@@ -1,9 +1,9 @@
 /** Helpers for retrying a write after its idempotency record has expired. */
 
-import type { HttpSend } from '../../../../src/kv/client/index.js';
-import { IDEMPOTENCY_TTL_MS } from '../../../../src/kv/storage/store/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { ScenarioContext } from '../scenario.js';
+import type { HttpSend } from '../../../../src/kv/client/index.ts';
+import { IDEMPOTENCY_TTL_MS } from '../../../../src/kv/storage/store/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { ScenarioContext } from '../scenario.ts';
 
 /**
  * Simulates suspending all hosts for longer than idempotency records live, and returns the duration. Only the wall

@@ -1,14 +1,14 @@
 /** Queries and admin requests for scenarios that change membership. */
 
-import type { AdminService, Result } from '../../../../src/kv/node/index.js';
-import type { GroupId, NodeId } from '../../../../src/raft/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { type ShardMap, shardName } from '../../../../src/shardctrl/index.js';
-import { callAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { hostsOf, newestMap } from '../../cluster/newest-map.js';
-import { RECOVERY_TIMEOUT_MS, type RunContext } from '../../cluster/run-context.js';
-import { newestLeaderOf } from '../../invariants/invariant.js';
-import { healthyMap } from './healthy-map.js';
+import type { AdminService, Result } from '../../../../src/kv/node/index.ts';
+import type { GroupId, NodeId } from '../../../../src/raft/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { type ShardMap, shardName } from '../../../../src/shardctrl/index.ts';
+import { callAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.ts';
+import { hostsOf, newestMap } from '../../cluster/newest-map.ts';
+import { RECOVERY_TIMEOUT_MS, type RunContext } from '../../cluster/run-context.ts';
+import { newestLeaderOf } from '../../invariants/invariant.ts';
+import { healthyMap } from './healthy-map.ts';
 
 /** The smallest group that tolerates a failure. */
 export const MIN_MEMBERS = 3;

@@ -1,11 +1,11 @@
 /** Sends requests through a node that has no replica of the shard and so depends on leader hints. */
 
-import type { HttpRequest } from '../../../../src/kv/client/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import type { ShardEntry } from '../../../../src/shardctrl/index.js';
-import type { ScenarioContext } from '../scenario.js';
-import { complete, REQUEST_TIMEOUT_MS } from './client-requests.js';
-import { healthyMap } from './healthy-map.js';
+import type { HttpRequest } from '../../../../src/kv/client/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import type { ShardEntry } from '../../../../src/shardctrl/index.ts';
+import type { ScenarioContext } from '../scenario.ts';
+import { complete, REQUEST_TIMEOUT_MS } from './client-requests.ts';
+import { healthyMap } from './healthy-map.ts';
 
 export interface NonMember {
   readonly node: string;

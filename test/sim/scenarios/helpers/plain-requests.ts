@@ -1,7 +1,7 @@
 /** Sends plain HTTP requests from a scenario. */
-import { PlainClient, type PlainSend, partsOf } from '../../../workloads/plain-client.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import type { ScenarioContext } from '../scenario.js';
+import { PlainClient, type PlainSend, partsOf } from '../../../workloads/plain-client.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import type { ScenarioContext } from '../scenario.ts';
 
 export const sleep = ({ scheduler }: ScenarioContext, ms: number): Promise<void> =>
   new Promise((resolve) => scheduler.after(ms, resolve));

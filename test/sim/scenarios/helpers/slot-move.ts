@@ -1,13 +1,13 @@
 /** Helpers for the smallest possible plan: moving one slot with a few keys. */
 
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { containsSlot, formatSlots, shardName } from '../../../../src/shardctrl/index.js';
-import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { newestMap } from '../../cluster/newest-map.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import type { ScenarioContext } from '../scenario.js';
-import { healthyShards } from './healthy-shards.js';
-import { SlotWriter } from './slot-writer.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { containsSlot, formatSlots, shardName } from '../../../../src/shardctrl/index.ts';
+import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.ts';
+import { newestMap } from '../../cluster/newest-map.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import type { ScenarioContext } from '../scenario.ts';
+import { healthyShards } from './healthy-shards.ts';
+import { SlotWriter } from './slot-writer.ts';
 
 export interface SlotMove {
   readonly slot: number;

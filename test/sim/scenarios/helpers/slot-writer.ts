@@ -1,9 +1,9 @@
 /** Writes keys into a single slot, as test data for a scenario. */
 
-import type { PutOptions } from '../../../../src/kv/client/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { containsSlot, type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
-import type { ScenarioContext } from '../scenario.js';
+import type { PutOptions } from '../../../../src/kv/client/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { containsSlot, type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.ts';
+import type { ScenarioContext } from '../scenario.ts';
 
 /** Ample for disks with 150 ms syncs. */
 const TIMEOUT_MS = 2_000;

@@ -1,17 +1,17 @@
 /** Cheap reshards, in which each new shard takes 1% of the largest shard's slots. */
-import type { ReshardRequest } from '../../../../src/kv/api/index.js';
+import type { ReshardRequest } from '../../../../src/kv/api/index.ts';
 import {
   type ControllerStateMachine,
   countSlots,
   MIN_WEIGHT,
   type ShardMap,
   shardName,
-} from '../../../../src/shardctrl/index.js';
-import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { newestMap } from '../../cluster/newest-map.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { newestLeaderOf } from '../../invariants/invariant.js';
-import type { ScenarioContext } from '../scenario.js';
+} from '../../../../src/shardctrl/index.ts';
+import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.ts';
+import { newestMap } from '../../cluster/newest-map.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { newestLeaderOf } from '../../invariants/invariant.ts';
+import type { ScenarioContext } from '../scenario.ts';
 
 export const controllerOf = ({ cluster }: ScenarioContext): ControllerStateMachine | undefined =>
   newestLeaderOf(cluster.replicas(), 0)?.replica.machine as ControllerStateMachine | undefined;

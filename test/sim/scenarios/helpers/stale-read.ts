@@ -1,6 +1,6 @@
 /** Checks a bounded stale read of a key that was written longer ago than the bound. */
-import type { ScenarioContext } from '../scenario.js';
-import { complete, REQUEST_TIMEOUT_MS } from './client-requests.js';
+import type { ScenarioContext } from '../scenario.ts';
+import { complete, REQUEST_TIMEOUT_MS } from './client-requests.ts';
 
 const BOUND_MS = 1_000;
 

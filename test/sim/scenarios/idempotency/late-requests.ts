@@ -3,15 +3,15 @@
  * object to that, because it lets a request with an unknown outcome take effect at any later time.
  */
 
-import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { requestedMethod } from '../../../support/transport/rpc-frames.js';
-import { GUARDED_RELEASES, LATE_WRITES, type LateCase, stateOf } from '../../../workloads/late-requests.js';
-import { type PlainRequest, withTimeout } from '../../../workloads/plain-client.js';
-import { complete, keysOf } from '../helpers/client-requests.js';
-import { healthyShards } from '../helpers/healthy-shards.js';
-import { plainClientOf, sendTo, sleep } from '../helpers/plain-requests.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { requestedMethod } from '../../../support/transport/rpc-frames.ts';
+import { GUARDED_RELEASES, LATE_WRITES, type LateCase, stateOf } from '../../../workloads/late-requests.ts';
+import { type PlainRequest, withTimeout } from '../../../workloads/plain-client.ts';
+import { complete, keysOf } from '../helpers/client-requests.ts';
+import { healthyShards } from '../helpers/healthy-shards.ts';
+import { plainClientOf, sendTo, sleep } from '../helpers/plain-requests.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 const FORWARDED: readonly unknown[] = [Method.Write, Method.WriteBundle];
 const COMMIT_MS = 300;

@@ -3,14 +3,14 @@
  * holds the first attempt. That entry must stay unchanged, and the write must take effect once.
  */
 
-import type { KvRequest } from '../../../../src/kv/api/index.js';
-import { MessageType } from '../../../../src/raft/core/index.js';
-import type { Message } from '../../../../src/raft/index.js';
-import { dropMessages } from '../../../support/transport/raft-frames.js';
-import { keysOf, REQUEST_TIMEOUT_MS } from '../helpers/client-requests.js';
-import { awaited, send } from '../helpers/direct-requests.js';
-import { type HealthyShard, healthyShards } from '../helpers/healthy-shards.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import type { KvRequest } from '../../../../src/kv/api/index.ts';
+import { MessageType } from '../../../../src/raft/core/index.ts';
+import type { Message } from '../../../../src/raft/index.ts';
+import { dropMessages } from '../../../support/transport/raft-frames.ts';
+import { keysOf, REQUEST_TIMEOUT_MS } from '../helpers/client-requests.ts';
+import { awaited, send } from '../helpers/direct-requests.ts';
+import { type HealthyShard, healthyShards } from '../helpers/healthy-shards.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 /** Several election timeouts. Either step may time out if the controller moves the replica. */
 const STEP_MS = 6_000;

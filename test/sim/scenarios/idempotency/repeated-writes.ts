@@ -2,10 +2,10 @@
  * Performs a write with each possible outcome, then repeats them all with the same idempotency keys after the key has
  * changed. Each must return its original response.
  */
-import { type QuorateClient, QuorateError } from '../../../../src/kv/client/index.js';
-import { clientOf, complete } from '../helpers/client-requests.js';
-import { healthyMap } from '../helpers/healthy-map.js';
-import type { Scenario } from '../scenario.js';
+import { type QuorateClient, QuorateError } from '../../../../src/kv/client/index.ts';
+import { clientOf, complete } from '../helpers/client-requests.ts';
+import { healthyMap } from '../helpers/healthy-map.ts';
+import type { Scenario } from '../scenario.ts';
 
 const KEY = 'repeated/key';
 const NO_REVISION = '999999999';

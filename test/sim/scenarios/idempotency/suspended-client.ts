@@ -2,12 +2,12 @@
  * Suspends or pauses a client between a write and its response, for longer than idempotency records live. Another
  * client overwrites the key. The first client must not retry its write when it resumes.
  */
-import { type ClientClock, OutcomeUnknown, QuorateClient } from '../../../../src/kv/client/index.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { clientOf, complete, endpointsOf, REQUEST_TIMEOUT_MS } from '../helpers/client-requests.js';
-import { healthyMap } from '../helpers/healthy-map.js';
-import { HangingConnection, suspendAllHosts } from '../helpers/long-suspend.js';
-import type { Scenario } from '../scenario.js';
+import { type ClientClock, OutcomeUnknown, QuorateClient } from '../../../../src/kv/client/index.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { clientOf, complete, endpointsOf, REQUEST_TIMEOUT_MS } from '../helpers/client-requests.ts';
+import { healthyMap } from '../helpers/healthy-map.ts';
+import { HangingConnection, suspendAllHosts } from '../helpers/long-suspend.ts';
+import type { Scenario } from '../scenario.ts';
 
 /** Probability of a host suspend. Otherwise the process is paused and its monotonic clock advances. */
 const SUSPEND_PROBABILITY = 0.8;

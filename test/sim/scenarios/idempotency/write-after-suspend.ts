@@ -2,14 +2,14 @@
  * Sends a write after a long suspend of all hosts, before the leader has fresh clock samples. The response is lost,
  * timestamps jump past the lifetime of an idempotency record, and the client retries. The write must take effect once.
  */
-import { QuorateClient } from '../../../../src/kv/client/index.js';
-import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import { SimClock } from '../../../support/clock.js';
-import { requestedMethod } from '../../../support/transport/rpc-frames.js';
-import { complete, endpointsOf, REQUEST_TIMEOUT_MS } from '../helpers/client-requests.js';
-import { healthyMap } from '../helpers/healthy-map.js';
-import { HangingConnection, suspendAllHosts } from '../helpers/long-suspend.js';
-import type { Scenario } from '../scenario.js';
+import { QuorateClient } from '../../../../src/kv/client/index.ts';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import { SimClock } from '../../../support/clock.ts';
+import { requestedMethod } from '../../../support/transport/rpc-frames.ts';
+import { complete, endpointsOf, REQUEST_TIMEOUT_MS } from '../helpers/client-requests.ts';
+import { healthyMap } from '../helpers/healthy-map.ts';
+import { HangingConnection, suspendAllHosts } from '../helpers/long-suspend.ts';
+import type { Scenario } from '../scenario.ts';
 
 /** How long node heartbeats, which carry the clock samples, are delayed. */
 const HEARTBEAT_DELAY_MS = [300, 1_000] as const;

@@ -3,15 +3,15 @@
  * members' zone is the most loaded node. Failure domains must take priority over load.
  */
 
-import type { GroupId, NodeId } from '../../../../src/raft/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { groupOf, type MemberChange, type ShardMap } from '../../../../src/shardctrl/index.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { groupName } from '../../invariants/invariant.js';
-import { canSpareANode, drain } from '../helpers/drain.js';
-import { change, mapOf, membersOf, nonMembersOf } from '../helpers/membership.js';
-import { controllerOf } from '../helpers/small-reshards.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import type { GroupId, NodeId } from '../../../../src/raft/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { groupOf, type MemberChange, type ShardMap } from '../../../../src/shardctrl/index.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { groupName } from '../../invariants/invariant.ts';
+import { canSpareANode, drain } from '../helpers/drain.ts';
+import { change, mapOf, membersOf, nonMembersOf } from '../helpers/membership.ts';
+import { controllerOf } from '../helpers/small-reshards.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 export const drainAcrossZones: Scenario = { randomLabel: 'a drain among neighbours', probability: 0.11, play };
 

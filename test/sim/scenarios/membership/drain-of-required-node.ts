@@ -1,8 +1,8 @@
 /** Checks that a drain is rejected if a shard needs every node, since it could never finish. */
-import type { ShardMap } from '../../../../src/shardctrl/index.js';
-import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { isFaultTolerant, mapOf, tryAdmin } from '../helpers/membership.js';
-import type { Scenario } from '../scenario.js';
+import type { ShardMap } from '../../../../src/shardctrl/index.ts';
+import { TIMEOUT_MS } from '../../cluster/admin-calls.ts';
+import { isFaultTolerant, mapOf, tryAdmin } from '../helpers/membership.ts';
+import type { Scenario } from '../scenario.ts';
 
 const needsAll = ({ nodes, shards }: ShardMap): boolean =>
   shards.some(({ members }) => members.length === nodes.length);

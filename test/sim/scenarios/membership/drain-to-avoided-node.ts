@@ -1,13 +1,13 @@
 /** Creates a shard that avoids all nodes except its members, then drains a member. The drain must still finish. */
 
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { MIN_WEIGHT, shardName } from '../../../../src/shardctrl/index.js';
-import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
-import { restartDrivers } from '../helpers/controller-leader.js';
-import { canSpareANode, drain } from '../helpers/drain.js';
-import { awaitSettled, MIN_MEMBERS, mapOf, tryAdmin } from '../helpers/membership.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { MIN_WEIGHT, shardName } from '../../../../src/shardctrl/index.ts';
+import { TIMEOUT_MS } from '../../cluster/admin-calls.ts';
+import { DRY_RUN_PAUSE_MS } from '../../common/constants.ts';
+import { restartDrivers } from '../helpers/controller-leader.ts';
+import { canSpareANode, drain } from '../helpers/drain.ts';
+import { awaitSettled, MIN_MEMBERS, mapOf, tryAdmin } from '../helpers/membership.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 export const drainToAvoidedNode: Scenario = {
   randomLabel: 'a drain leaves only avoided nodes',

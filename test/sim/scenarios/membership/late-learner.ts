@@ -3,14 +3,14 @@
  * must be removed even though no change refers to it any more.
  */
 
-import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import type { GroupId, NodeId } from '../../../../src/raft/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { shardName } from '../../../../src/shardctrl/index.js';
-import { bodyOf, requestedMethod } from '../../../support/transport/rpc-frames.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { newestLeaderOf } from '../../invariants/invariant.js';
-import { restartDrivers, withLearnerTimeout } from '../helpers/controller-leader.js';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import type { GroupId, NodeId } from '../../../../src/raft/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { shardName } from '../../../../src/shardctrl/index.ts';
+import { bodyOf, requestedMethod } from '../../../support/transport/rpc-frames.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { newestLeaderOf } from '../../invariants/invariant.ts';
+import { restartDrivers, withLearnerTimeout } from '../helpers/controller-leader.ts';
 import {
   beginChange,
   change,
@@ -19,8 +19,8 @@ import {
   leaderNodeOf,
   mapOf,
   membersOf,
-} from '../helpers/membership.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+} from '../helpers/membership.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 export const lateLearner: Scenario = { randomLabel: 'a learner comes late', probability: 0.04, play };
 

@@ -1,10 +1,10 @@
 /** Removes a shard's leader while another member is down. A quorum remains, so the change must not wait for it. */
 
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { CONTROLLER_GROUP, shardName } from '../../../../src/shardctrl/index.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { newestLeaderOf } from '../../invariants/invariant.js';
-import { restartDrivers } from '../helpers/controller-leader.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { CONTROLLER_GROUP, shardName } from '../../../../src/shardctrl/index.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { newestLeaderOf } from '../../invariants/invariant.ts';
+import { restartDrivers } from '../helpers/controller-leader.ts';
 import {
   beginChange,
   isFaultTolerant,
@@ -13,8 +13,8 @@ import {
   mapOf,
   membersOf,
   nonMembersOf,
-} from '../helpers/membership.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+} from '../helpers/membership.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 export const leaderRemovalWithMemberDown: Scenario = {
   randomLabel: 'a leader leaves while an heir is down',

@@ -2,10 +2,10 @@
  * Pins a shard's leader while a member is removed, and again while it is re-added. The pin must survive each change.
  */
 
-import type { GroupId, NodeId } from '../../../../src/raft/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { groupOf, shardName } from '../../../../src/shardctrl/index.js';
-import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
+import type { GroupId, NodeId } from '../../../../src/raft/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { groupOf, shardName } from '../../../../src/shardctrl/index.ts';
+import { TIMEOUT_MS } from '../../cluster/admin-calls.ts';
 import {
   awaitSettled,
   beginChange,
@@ -14,8 +14,8 @@ import {
   mapOf,
   membersOf,
   tryAdmin,
-} from '../helpers/membership.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+} from '../helpers/membership.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 export const pinnedLeader: Scenario = { randomLabel: 'a leader is named amid a change', probability: 0.04, play };
 

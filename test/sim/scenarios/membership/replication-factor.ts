@@ -3,12 +3,12 @@
  * node is spare, a member is being replaced meanwhile, and the plan must not take the end of that change for its own.
  */
 
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { activeNodes, isMember, shardName } from '../../../../src/shardctrl/index.js';
-import { healthyMap } from '../helpers/healthy-map.js';
-import { awaitSettled, beginChange } from '../helpers/membership.js';
-import { reshard } from '../helpers/small-reshards.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { activeNodes, isMember, shardName } from '../../../../src/shardctrl/index.ts';
+import { healthyMap } from '../helpers/healthy-map.ts';
+import { awaitSettled, beginChange } from '../helpers/membership.ts';
+import { reshard } from '../helpers/small-reshards.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 export const replicationFactor: Scenario = { randomLabel: 'replication factor', probability: 0.1, play };
 

@@ -1,10 +1,10 @@
 /** Drains a node that is running or down, and starts it again on its old disk or an empty one, with crashes. */
-import { incarnationOf } from '../../../../src/shardctrl/index.js';
-import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { canSpareANode } from '../helpers/drain.js';
-import { awaitSettled, MIN_MEMBERS, mapOf, tryAdmin } from '../helpers/membership.js';
-import type { Scenario } from '../scenario.js';
+import { incarnationOf } from '../../../../src/shardctrl/index.ts';
+import { TIMEOUT_MS } from '../../cluster/admin-calls.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { canSpareANode } from '../helpers/drain.ts';
+import { awaitSettled, MIN_MEMBERS, mapOf, tryAdmin } from '../helpers/membership.ts';
+import type { Scenario } from '../scenario.ts';
 
 /** Sometimes within the grace period of a removed node, and sometimes after it. */
 const MAX_ABSENCE_MS = 5_000;

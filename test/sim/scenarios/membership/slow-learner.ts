@@ -3,16 +3,16 @@
  * only briefly unreachable, so the change must still complete.
  */
 
-import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import type { GroupId, NodeId } from '../../../../src/raft/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { DRIVER_DEFAULTS, groupOf, shardName } from '../../../../src/shardctrl/index.js';
-import { requestedMethod } from '../../../support/transport/rpc-frames.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { restartDrivers, withLearnerTimeout } from '../helpers/controller-leader.js';
-import { dropInbound } from '../helpers/depose-leader.js';
-import { beginChange, findNonMember, isFaultTolerant, mapOf, membersOf } from '../helpers/membership.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import type { GroupId, NodeId } from '../../../../src/raft/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { DRIVER_DEFAULTS, groupOf, shardName } from '../../../../src/shardctrl/index.ts';
+import { requestedMethod } from '../../../support/transport/rpc-frames.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { restartDrivers, withLearnerTimeout } from '../helpers/controller-leader.ts';
+import { dropInbound } from '../helpers/depose-leader.ts';
+import { beginChange, findNonMember, isFaultTolerant, mapOf, membersOf } from '../helpers/membership.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 export const slowLearner: Scenario = { randomLabel: 'a slow newcomer misses a question', probability: 0.04, play };
 

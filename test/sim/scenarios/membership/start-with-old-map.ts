@@ -3,15 +3,15 @@
  * lists it as a member, but it must not recreate the replica (see no-replica-resurrection.ts).
  */
 
-import { MessageType } from '../../../../src/raft/core/index.js';
-import { CONTROLLER_GROUP } from '../../../../src/shardctrl/index.js';
-import { dropMessages } from '../../../support/transport/raft-frames.js';
-import { newestMap } from '../../cluster/newest-map.js';
-import { removeMember } from '../../final-checks/final-admin-operation.js';
-import { groupName } from '../../invariants/invariant.js';
-import { healthyShards } from '../helpers/healthy-shards.js';
-import { awaitSettled } from '../helpers/membership.js';
-import type { Scenario } from '../scenario.js';
+import { MessageType } from '../../../../src/raft/core/index.ts';
+import { CONTROLLER_GROUP } from '../../../../src/shardctrl/index.ts';
+import { dropMessages } from '../../../support/transport/raft-frames.ts';
+import { newestMap } from '../../cluster/newest-map.ts';
+import { removeMember } from '../../final-checks/final-admin-operation.ts';
+import { groupName } from '../../invariants/invariant.ts';
+import { healthyShards } from '../helpers/healthy-shards.ts';
+import { awaitSettled } from '../helpers/membership.ts';
+import type { Scenario } from '../scenario.ts';
 
 /** The node polls the map every second and then confirms the removal. */
 const REMOVAL_MS = 3_000;

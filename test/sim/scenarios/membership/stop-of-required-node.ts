@@ -3,12 +3,12 @@
  * been repaired may be left without a majority.
  */
 
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { groupName, groupOf, groupsOf, hasMajority, nodesOf } from '../../../../src/shardctrl/index.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { put, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
-import { isFaultTolerant, MIN_MEMBERS, mapOf } from '../helpers/membership.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { groupName, groupOf, groupsOf, hasMajority, nodesOf } from '../../../../src/shardctrl/index.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { put, sendAll, shardsWithKeys } from '../helpers/direct-requests.ts';
+import { isFaultTolerant, MIN_MEMBERS, mapOf } from '../helpers/membership.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 export const stopOfRequiredNode: Scenario = { randomLabel: 'stop of a required node', probability: 0.2, play };
 

@@ -3,14 +3,14 @@
  * time, and the abandoned one must not block the next under the same driver.
  */
 
-import type { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
-import { SlotState } from '../../../../src/shardctrl/index.js';
-import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { newestLeaderOf } from '../../invariants/invariant.js';
-import { beginMove, prepareMove, untilMoved } from '../helpers/slot-move.js';
-import { controllerOf } from '../helpers/small-reshards.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import type { KvStateMachine } from '../../../../src/kv/storage/store/index.ts';
+import { SlotState } from '../../../../src/shardctrl/index.ts';
+import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { newestLeaderOf } from '../../invariants/invariant.ts';
+import { beginMove, prepareMove, untilMoved } from '../helpers/slot-move.ts';
+import { controllerOf } from '../helpers/small-reshards.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 /** The minimum rate, at which the copy takes seconds. */
 const SLOW_BYTES = 1_024;

@@ -1,10 +1,10 @@
 /**
  * Merges away an almost empty shard by keys or bytes. Its slots must move even though they do not affect the balance.
  */
-import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { healthyMap } from '../helpers/healthy-map.js';
-import { allButLargest, reshard, splitOff } from '../helpers/small-reshards.js';
-import type { Scenario } from '../scenario.js';
+import { TIMEOUT_MS } from '../../cluster/admin-calls.ts';
+import { healthyMap } from '../helpers/healthy-map.ts';
+import { allButLargest, reshard, splitOff } from '../helpers/small-reshards.ts';
+import type { Scenario } from '../scenario.ts';
 
 export const emptyShardMerge: Scenario = {
   randomLabel: 'hollow shard',

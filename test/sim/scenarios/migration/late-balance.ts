@@ -3,22 +3,22 @@
  * that does not own them, which the accounting invariant checks.
  */
 
-import type { PlanView } from '../../../../src/kv/api/index.js';
-import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
+import type { PlanView } from '../../../../src/kv/api/index.ts';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
 import {
   CONTROLLER_GROUP,
   containsSlot,
   MIN_LIMIT_PERCENT,
   type ShardEntry,
   slotOfKey,
-} from '../../../../src/shardctrl/index.js';
-import { bodyOf, requestedMethod } from '../../../support/transport/rpc-frames.js';
-import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
-import { awaitSettled, isFaultTolerant, leaderNodeOf, mapOf, tryAdmin } from '../helpers/membership.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+} from '../../../../src/shardctrl/index.ts';
+import { bodyOf, requestedMethod } from '../../../support/transport/rpc-frames.ts';
+import { TIMEOUT_MS } from '../../cluster/admin-calls.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { DRY_RUN_PAUSE_MS } from '../../common/constants.ts';
+import { awaitSettled, isFaultTolerant, leaderNodeOf, mapOf, tryAdmin } from '../helpers/membership.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 export const lateBalance: Scenario = { randomLabel: 'a balance comes late', probability: 0.05, play };
 

@@ -1,11 +1,11 @@
 /** A follower applies a split only after it has received the new shard as a snapshot. The fork must not reset it. */
-import { shardName } from '../../../../src/shardctrl/index.js';
-import { dropMessages } from '../../../support/transport/raft-frames.js';
-import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { healthyShards } from '../helpers/healthy-shards.js';
-import { mapOf } from '../helpers/membership.js';
-import { largestShard, splitOff } from '../helpers/small-reshards.js';
-import type { Scenario } from '../scenario.js';
+import { shardName } from '../../../../src/shardctrl/index.ts';
+import { dropMessages } from '../../../support/transport/raft-frames.ts';
+import { TIMEOUT_MS } from '../../cluster/admin-calls.ts';
+import { healthyShards } from '../helpers/healthy-shards.ts';
+import { mapOf } from '../helpers/membership.ts';
+import { largestShard, splitOff } from '../helpers/small-reshards.ts';
+import type { Scenario } from '../scenario.ts';
 
 const LAG_MS = 8_000;
 

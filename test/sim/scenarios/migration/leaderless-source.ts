@@ -3,19 +3,19 @@
  * The move must continue afterwards, even if the next leader is a node that rejected the request.
  */
 
-import { MessageType } from '../../../../src/raft/core/index.js';
-import type { Message } from '../../../../src/raft/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { firstSlots, formatSlots, includesSlots, shardName } from '../../../../src/shardctrl/index.js';
-import { dropMessages } from '../../../support/transport/raft-frames.js';
-import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { newestMap } from '../../cluster/newest-map.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { newestLeaderOf } from '../../invariants/invariant.js';
-import { REQUEST_TIMEOUT_MS } from '../helpers/client-requests.js';
-import { atFirstCutover } from '../helpers/cutover-trigger.js';
-import { healthyMap } from '../helpers/healthy-map.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import { MessageType } from '../../../../src/raft/core/index.ts';
+import type { Message } from '../../../../src/raft/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { firstSlots, formatSlots, includesSlots, shardName } from '../../../../src/shardctrl/index.ts';
+import { dropMessages } from '../../../support/transport/raft-frames.ts';
+import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.ts';
+import { newestMap } from '../../cluster/newest-map.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { newestLeaderOf } from '../../invariants/invariant.ts';
+import { REQUEST_TIMEOUT_MS } from '../helpers/client-requests.ts';
+import { atFirstCutover } from '../helpers/cutover-trigger.ts';
+import { healthyMap } from '../helpers/healthy-map.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 const MAX_SLOTS = 20;
 const TRANSFER_PROBABILITY = 0.8;

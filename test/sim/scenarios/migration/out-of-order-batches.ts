@@ -2,17 +2,17 @@
  * Delays one batch's Install so that a batch frozen later by the same source is published first. This is legitimate,
  * and verification of the plan must accept it.
  */
-import { MessageType } from '../../../../src/raft/core/index.js';
-import type { Message } from '../../../../src/raft/index.js';
-import type { CutoverRequest } from '../../../../src/shardctrl/index.js';
-import { dropMessages } from '../../../support/transport/raft-frames.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { FinalVerification } from '../../final-checks/final-verification.js';
-import { newestLeaderOf } from '../../invariants/invariant.js';
-import { atFirstCutover } from '../helpers/cutover-trigger.js';
-import { healthyMap } from '../helpers/healthy-map.js';
-import { controllerOf, splitOff } from '../helpers/small-reshards.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import { MessageType } from '../../../../src/raft/core/index.ts';
+import type { Message } from '../../../../src/raft/index.ts';
+import type { CutoverRequest } from '../../../../src/shardctrl/index.ts';
+import { dropMessages } from '../../../support/transport/raft-frames.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { FinalVerification } from '../../final-checks/final-verification.ts';
+import { newestLeaderOf } from '../../invariants/invariant.ts';
+import { atFirstCutover } from '../helpers/cutover-trigger.ts';
+import { healthyMap } from '../helpers/healthy-map.ts';
+import { controllerOf, splitOff } from '../helpers/small-reshards.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 /** Enough for disks that take 150 ms for each sync. */
 const PAUSE_MS = [600, 900] as const;

@@ -2,14 +2,14 @@
  * Changes the leaders of the controller and of both shards during a copy that takes several calls. The copy must resume
  * without skipping a key, and must no longer be resumable when its slots are frozen.
  */
-import { CONTROLLER_GROUP } from '../../../../src/shardctrl/index.js';
-import { isResumable } from '../../../../src/shardctrl/model/plan.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { newestLeaderOf } from '../../invariants/invariant.js';
-import { atFirstCutover } from '../helpers/cutover-trigger.js';
-import { beginMove, prepareMove, untilMoved } from '../helpers/slot-move.js';
-import { controllerOf } from '../helpers/small-reshards.js';
-import type { Scenario } from '../scenario.js';
+import { CONTROLLER_GROUP } from '../../../../src/shardctrl/index.ts';
+import { isResumable } from '../../../../src/shardctrl/model/plan.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { newestLeaderOf } from '../../invariants/invariant.ts';
+import { atFirstCutover } from '../helpers/cutover-trigger.ts';
+import { beginMove, prepareMove, untilMoved } from '../helpers/slot-move.ts';
+import { controllerOf } from '../helpers/small-reshards.ts';
+import type { Scenario } from '../scenario.ts';
 
 const KEYS = 8;
 const VALUE_BYTES = 2_000;

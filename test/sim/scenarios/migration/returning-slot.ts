@@ -3,12 +3,12 @@
  * replica that was down, so each replica has to delete the rows when it reaches the first page. Steps are shortened
  * because simulated slots are small.
  */
-import { ShardPortAdapter } from '../../../../src/kv/reshard/migration/shard-port-adapter.js';
-import { RowSweeper } from '../../../../src/kv/storage/store/migration/row-sweeper.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { type Spy, spyOn, withSpies } from '../../common/spy.js';
-import { beginMove, prepareMove, untilMoved } from '../helpers/slot-move.js';
-import type { Scenario } from '../scenario.js';
+import { ShardPortAdapter } from '../../../../src/kv/reshard/migration/shard-port-adapter.ts';
+import { RowSweeper } from '../../../../src/kv/storage/store/migration/row-sweeper.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { type Spy, spyOn, withSpies } from '../../common/spy.ts';
+import { beginMove, prepareMove, untilMoved } from '../helpers/slot-move.ts';
+import type { Scenario } from '../scenario.ts';
 
 export const returningSlot: Scenario = {
   randomLabel: 'returning slot',

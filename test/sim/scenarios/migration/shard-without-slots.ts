@@ -1,11 +1,11 @@
 /** Reshards to one shard fewer when a shard already has no slots. The plan has no moves but must still retire it. */
-import { formatSlots, type ShardMap } from '../../../../src/shardctrl/index.js';
-import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { newestMap } from '../../cluster/newest-map.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { healthyMap } from '../helpers/healthy-map.js';
-import { allButLargest, largestShard, reshard, splitOff } from '../helpers/small-reshards.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import { formatSlots, type ShardMap } from '../../../../src/shardctrl/index.ts';
+import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.ts';
+import { newestMap } from '../../cluster/newest-map.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { healthyMap } from '../helpers/healthy-map.ts';
+import { allButLargest, largestShard, reshard, splitOff } from '../helpers/small-reshards.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 export const shardWithoutSlots: Scenario = {
   randomLabel: 'shard without slots',

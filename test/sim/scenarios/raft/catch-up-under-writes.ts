@@ -2,13 +2,13 @@
  * A follower receives a snapshot so slowly that the leader compacts its log several times meanwhile. It must catch up
  * after that one snapshot, while the writes continue.
  */
-import { SnapshotReceiver } from '../../../../src/raft/runtime/snapshot/snapshot-receiver.js';
-import { dropMessages } from '../../../support/transport/raft-frames.js';
-import { spyOn, withSpies } from '../../common/spy.js';
-import { groupName } from '../../invariants/invariant.js';
-import { healthyShards } from '../helpers/healthy-shards.js';
-import { SlotWriter } from '../helpers/slot-writer.js';
-import type { Scenario } from '../scenario.js';
+import { SnapshotReceiver } from '../../../../src/raft/runtime/snapshot/snapshot-receiver.ts';
+import { dropMessages } from '../../../support/transport/raft-frames.ts';
+import { spyOn, withSpies } from '../../common/spy.ts';
+import { groupName } from '../../invariants/invariant.ts';
+import { healthyShards } from '../helpers/healthy-shards.ts';
+import { SlotWriter } from '../helpers/slot-writer.ts';
+import type { Scenario } from '../scenario.ts';
 
 const MAX_LOG_BYTES = 20_000;
 /** Each value is as large as the log limit. The leader retains at least twice the size of these keys. */

@@ -4,14 +4,14 @@
  * takes five members, so the heartbeats are inspected directly.
  */
 
-import { type Message, MessageType } from '../../../../src/raft/core/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { dropMessages } from '../../../support/transport/raft-frames.js';
-import { groupName, type ReplicaView } from '../../invariants/invariant.js';
-import { pauseLeader, type StaleLeader, writeAtSuccessor } from '../helpers/depose-leader.js';
-import { type HealthyShard, healthyShards } from '../helpers/healthy-shards.js';
-import { SlotWriter } from '../helpers/slot-writer.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import { type Message, MessageType } from '../../../../src/raft/core/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { dropMessages } from '../../../support/transport/raft-frames.ts';
+import { groupName, type ReplicaView } from '../../invariants/invariant.ts';
+import { pauseLeader, type StaleLeader, writeAtSuccessor } from '../helpers/depose-leader.ts';
+import { type HealthyShard, healthyShards } from '../helpers/healthy-shards.ts';
+import { SlotWriter } from '../helpers/slot-writer.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 /** A leader may claim the bound for one election timeout, possibly on a slow clock. */
 const UNCONFIRMED_MS = 1_300;

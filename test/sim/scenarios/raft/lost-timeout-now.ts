@@ -3,15 +3,15 @@
  * The node gets a shorter election timeout, because by default one attempt uses all the time available.
  */
 
-import { MessageType } from '../../../../src/raft/core/index.js';
-import type { Replica } from '../../../../src/raft/index.js';
-import { dropMessages } from '../../../support/transport/raft-frames.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import type { SimNode } from '../../cluster/sim-node.js';
-import { groupName, newestLeaderOf } from '../../invariants/invariant.js';
-import { healthyShards } from '../helpers/healthy-shards.js';
-import { awaitSettled } from '../helpers/membership.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import { MessageType } from '../../../../src/raft/core/index.ts';
+import type { Replica } from '../../../../src/raft/index.ts';
+import { dropMessages } from '../../../support/transport/raft-frames.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import type { SimNode } from '../../cluster/sim-node.ts';
+import { groupName, newestLeaderOf } from '../../invariants/invariant.ts';
+import { healthyShards } from '../helpers/healthy-shards.ts';
+import { awaitSettled } from '../helpers/membership.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 /** Allows five attempts within the 2 s shutdown budget. */
 const ELECTION_TIMEOUT_MS = 400;

@@ -1,14 +1,14 @@
 /** A slow leader must give way and not return while it is slow. If all nodes are equally slow, leaders must stay. */
 
-import { RESOURCES } from '../../../../src/kv/cluster/peers/delay-meter.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { shardName } from '../../../../src/shardctrl/index.js';
-import { slowMachine } from '../../../support/slow-machine.js';
-import { newestMap } from '../../cluster/newest-map.js';
-import { put, send } from '../helpers/direct-requests.js';
-import { healthyShards } from '../helpers/healthy-shards.js';
-import { SlotWriter } from '../helpers/slot-writer.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import { RESOURCES } from '../../../../src/kv/cluster/peers/delay-meter.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { shardName } from '../../../../src/shardctrl/index.ts';
+import { slowMachine } from '../../../support/slow-machine.ts';
+import { newestMap } from '../../cluster/newest-map.ts';
+import { put, send } from '../helpers/direct-requests.ts';
+import { healthyShards } from '../helpers/healthy-shards.ts';
+import { SlotWriter } from '../helpers/slot-writer.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 const GIVE_WAY_MS = 20_000;
 /** Longer than the controller needs to return a leadership to its preferred node. */

@@ -2,17 +2,17 @@
  * Sends a snapshot to a follower whose committed entries are queued behind a stalled engine. It must discard that
  * backlog and continue from the snapshot. A real backlog takes 16 MiB, so the engine is made to report saturation.
  */
-import { MessageType } from '../../../../src/raft/core/index.js';
-import type { StateEngine } from '../../../../src/raft/index.js';
-import { AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
-import type { SimEngine } from '../../../support/engine/sim-engine-handle.js';
-import { dropMessages } from '../../../support/transport/raft-frames.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { type Spy, withSpies } from '../../common/spy.js';
-import { groupName, type ReplicaView } from '../../invariants/invariant.js';
-import { healthyShards } from '../helpers/healthy-shards.js';
-import { SlotWriter } from '../helpers/slot-writer.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import { MessageType } from '../../../../src/raft/core/index.ts';
+import type { StateEngine } from '../../../../src/raft/index.ts';
+import { AppliedState } from '../../../../src/raft/runtime/apply/applied-state.ts';
+import type { SimEngine } from '../../../support/engine/sim-engine-handle.ts';
+import { dropMessages } from '../../../support/transport/raft-frames.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { type Spy, withSpies } from '../../common/spy.ts';
+import { groupName, type ReplicaView } from '../../invariants/invariant.ts';
+import { healthyShards } from '../helpers/healthy-shards.ts';
+import { SlotWriter } from '../helpers/slot-writer.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 /** A leader keeps less than twice its log limit in memory, so this many writes of half the limit force a snapshot. */
 const MAX_WRITES = 10;

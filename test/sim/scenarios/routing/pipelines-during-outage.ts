@@ -2,12 +2,12 @@
  * Sends Redis pipelines during an outage that lasts longer than a command may take, which random faults rarely do.
  * Either the clients' node is cut off, or one shard has no leader, so that only a part of a pipeline fails.
  */
-import { dropMessages } from '../../../support/transport/raft-frames.js';
-import { newestMap } from '../../cluster/newest-map.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { RedisClients } from '../../workload/redis-clients.js';
-import { complete } from '../helpers/client-requests.js';
-import type { Scenario } from '../scenario.js';
+import { dropMessages } from '../../../support/transport/raft-frames.ts';
+import { newestMap } from '../../cluster/newest-map.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { RedisClients } from '../../workload/redis-clients.ts';
+import { complete } from '../helpers/client-requests.ts';
+import type { Scenario } from '../scenario.ts';
 
 const CLIENTS = 12;
 /** Long enough for the node to give up on a leader. A write that it forwards before that has an unknown outcome. */

@@ -3,13 +3,13 @@
  * reflect that write. The `deposed_leader_read` fault covers only reads.
  */
 
-import type { QuorateClient } from '../../../../src/kv/client/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { complete, REQUEST_TIMEOUT_MS } from '../helpers/client-requests.js';
-import { pauseLeader, writeAtSuccessor } from '../helpers/depose-leader.js';
-import { healthyShards } from '../helpers/healthy-shards.js';
-import { SlotWriter } from '../helpers/slot-writer.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import type { QuorateClient } from '../../../../src/kv/client/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { complete, REQUEST_TIMEOUT_MS } from '../helpers/client-requests.ts';
+import { pauseLeader, writeAtSuccessor } from '../helpers/depose-leader.ts';
+import { healthyShards } from '../helpers/healthy-shards.ts';
+import { SlotWriter } from '../helpers/slot-writer.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 export const readsAtDeposedLeader: Scenario = { randomLabel: 'a deposed leader is asked', probability: 0.1, play };
 

@@ -2,10 +2,10 @@
  * Reads through a non-member whose cached leader has crashed. It must find the new leader. In the fault phase, client
  * failover would hide a node that never does.
  */
-import { newestLeaderOf } from '../../invariants/invariant.js';
-import { keysOf } from '../helpers/client-requests.js';
-import { pickNonMember, requestOnce } from '../helpers/non-member.js';
-import type { Scenario } from '../scenario.js';
+import { newestLeaderOf } from '../../invariants/invariant.ts';
+import { keysOf } from '../helpers/client-requests.ts';
+import { pickNonMember, requestOnce } from '../helpers/non-member.ts';
+import type { Scenario } from '../scenario.ts';
 
 /** Several slots, because the choice of replica may depend on the slot. */
 const KEYS = 12;

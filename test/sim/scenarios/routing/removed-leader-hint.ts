@@ -2,13 +2,13 @@
  * Removes a shard's leader from the shard. Its node still responds but cannot name a successor, so a non-member that
  * has cached it as the leader must find the new one on its own.
  */
-import { shardName } from '../../../../src/shardctrl/index.js';
-import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
-import { newestLeaderOf } from '../../invariants/invariant.js';
-import { keysOf } from '../helpers/client-requests.js';
-import { pickNonMember, requestOnce } from '../helpers/non-member.js';
-import type { Scenario } from '../scenario.js';
+import { shardName } from '../../../../src/shardctrl/index.ts';
+import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.ts';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.ts';
+import { newestLeaderOf } from '../../invariants/invariant.ts';
+import { keysOf } from '../helpers/client-requests.ts';
+import { pickNonMember, requestOnce } from '../helpers/non-member.ts';
+import type { Scenario } from '../scenario.ts';
 
 export const removedLeaderHint: Scenario = {
   randomLabel: 'dismissed leader',

@@ -2,12 +2,12 @@
  * Suspends a follower during a write and delivers a bounded stale read as it resumes, before its next tick. Its
  * monotonic clock shows recent leader contact, but it must not serve its old state.
  */
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { dropInbound } from '../helpers/depose-leader.js';
-import { healthyShards } from '../helpers/healthy-shards.js';
-import { SlotWriter } from '../helpers/slot-writer.js';
-import { checkStaleRead } from '../helpers/stale-read.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { dropInbound } from '../helpers/depose-leader.ts';
+import { healthyShards } from '../helpers/healthy-shards.ts';
+import { SlotWriter } from '../helpers/slot-writer.ts';
+import { checkStaleRead } from '../helpers/stale-read.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 export const staleReadAfterSuspend: Scenario = { randomLabel: 'read upon waking', probability: 0.1, play };
 

@@ -3,13 +3,13 @@
  * age of its state, not by its last contact with the leader.
  */
 
-import { MessageType } from '../../../../src/raft/core/index.js';
-import type { SeededRandom } from '../../../../src/seeded-random.js';
-import { dropMessages } from '../../../support/transport/raft-frames.js';
-import { healthyShards } from '../helpers/healthy-shards.js';
-import { SlotWriter } from '../helpers/slot-writer.js';
-import { checkStaleRead } from '../helpers/stale-read.js';
-import type { Scenario, ScenarioContext } from '../scenario.js';
+import { MessageType } from '../../../../src/raft/core/index.ts';
+import type { SeededRandom } from '../../../../src/seeded-random.ts';
+import { dropMessages } from '../../../support/transport/raft-frames.ts';
+import { healthyShards } from '../helpers/healthy-shards.ts';
+import { SlotWriter } from '../helpers/slot-writer.ts';
+import { checkStaleRead } from '../helpers/stale-read.ts';
+import type { Scenario, ScenarioContext } from '../scenario.ts';
 
 export const staleReadAtLaggingFollower: Scenario = { randomLabel: 'read passed to a laggard', probability: 0.1, play };
 

@@ -6,7 +6,7 @@
  * of those that got no response. Every response must fit that order.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { Call } from '../calls.js';
+import type { Call } from '../calls.ts';
 
 /** A key's number and revision. Both are 0 if the key is missing. */
 export interface State {

@@ -1,7 +1,7 @@
 /** Bursts of transactions across shards that all name one counter, so that they share commits and contend for its lock. */
 
-import type { SeededRandom } from '../../../../seeded-random.js';
-import type { GetResult, IncrResult, ListedKey, QuorateClient } from '../../../client/index.js';
+import type { SeededRandom } from '../../../../seeded-random.ts';
+import type { GetResult, IncrResult, ListedKey, QuorateClient } from '../../../client/index.ts';
 import {
   type Call,
   type CheckEnvironment,
@@ -11,8 +11,8 @@ import {
   type Environment,
   evidenceOf,
   required,
-} from '../calls.js';
-import type { Workload, WorkloadRun } from '../workload.js';
+} from '../calls.ts';
+import type { Workload, WorkloadRun } from '../workload.ts';
 import {
   type Branch,
   type Comparison,
@@ -21,7 +21,7 @@ import {
   type Request,
   type Result,
   type State,
-} from './history.js';
+} from './history.ts';
 
 type Transaction = ReturnType<QuorateClient['txn']>;
 type Plan = Omit<Request, 'calls'>;

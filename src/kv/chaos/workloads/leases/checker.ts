@@ -2,7 +2,7 @@
  * Checks that the keys of a lease vanish together, in the end and never early, that keys which have left a lease survive
  * it, and that an ended lease cannot be renewed.
  */
-import type { LeaseGrant } from '../../../client/index.js';
+import type { LeaseGrant } from '../../../client/index.ts';
 import {
   type Call,
   type CheckEnvironment,
@@ -10,7 +10,7 @@ import {
   checkErrorCode,
   ENDED_WITHIN_MS,
   evidenceOf,
-} from '../calls.js';
+} from '../calls.ts';
 
 /** A request about one lease. The result of a list is a `Page`. The others are false if the lease was not found. */
 export interface Request {

@@ -1,11 +1,11 @@
 /** Follows leases from their grant to their end, with requests that race with that end. */
 
-import type { SeededRandom } from '../../../../seeded-random.js';
-import { hasCode } from '../../../client/errors.js';
-import type { LeaseGrant, QuorateClient } from '../../../client/index.js';
-import { call, ENDED_WITHIN_MS, type Environment, required } from '../calls.js';
-import type { Workload, WorkloadRun } from '../workload.js';
-import { type Input, leasesChecker, missingFrom, type Page, type Request } from './checker.js';
+import type { SeededRandom } from '../../../../seeded-random.ts';
+import { hasCode } from '../../../client/errors.ts';
+import type { LeaseGrant, QuorateClient } from '../../../client/index.ts';
+import { call, ENDED_WITHIN_MS, type Environment, required } from '../calls.ts';
+import type { Workload, WorkloadRun } from '../workload.ts';
+import { type Input, leasesChecker, missingFrom, type Page, type Request } from './checker.ts';
 
 const KEYS = 5;
 /** Outlasts a step. */

@@ -2,7 +2,7 @@
  * Checks that locks have one holder at a time, are granted in order of arrival, and have fencing tokens that only rise,
  * both in real time and at a guarded key, and that no write to a lock's key breaks it.
  */
-import { type Call, type CheckEnvironment, type Checker, checkErrorCode, evidenceOf } from '../calls.js';
+import { type Call, type CheckEnvironment, type Checker, checkErrorCode, evidenceOf } from '../calls.ts';
 
 /** Each grant is compared with this many earlier ones. */
 export const GRANTS_KEPT = 32;

@@ -6,13 +6,13 @@
  * after a failed release.
  */
 
-import type { SeededRandom } from '../../../../seeded-random.js';
-import { codeOf, jsonOf } from '../../support/raw-http.js';
-import { sleep } from '../../support/sleep.js';
-import { call, logEvent } from '../calls.js';
-import { BACKOFF_MS, type PlainRequest, pathOf, sendPlain } from '../plain-http.js';
-import type { NamedClient, WorkloadContext, WorkloadRun } from '../workload.js';
-import type { LongTurn } from './checker.js';
+import type { SeededRandom } from '../../../../seeded-random.ts';
+import { codeOf, jsonOf } from '../../support/raw-http.ts';
+import { sleep } from '../../support/sleep.ts';
+import { call, logEvent } from '../calls.ts';
+import { BACKOFF_MS, type PlainRequest, pathOf, sendPlain } from '../plain-http.ts';
+import type { NamedClient, WorkloadContext, WorkloadRun } from '../workload.ts';
+import type { LongTurn } from './checker.ts';
 
 const LOCKS = 4;
 /** Three for each lock. */

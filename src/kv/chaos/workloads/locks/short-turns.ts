@@ -1,9 +1,9 @@
 /** Contends for locks through the client, with short leases that expire or are revoked, and writes the locks' keys. */
 
-import type { SeededRandom } from '../../../../seeded-random.js';
-import { type Lock, LockTimeout, type QuorateClient } from '../../../client/index.js';
-import { call, ENDED_WITHIN_MS, type Environment, logEvent, type Origin, traced } from '../calls.js';
-import type { WorkloadRun } from '../workload.js';
+import type { SeededRandom } from '../../../../seeded-random.ts';
+import { type Lock, LockTimeout, type QuorateClient } from '../../../client/index.ts';
+import { call, ENDED_WITHIN_MS, type Environment, logEvent, type Origin, traced } from '../calls.ts';
+import type { WorkloadRun } from '../workload.ts';
 import {
   GRANTS_KEPT,
   type Granted,
@@ -11,7 +11,7 @@ import {
   type Holder,
   type Inspection,
   type StrayWrite,
-} from './checker.js';
+} from './checker.ts';
 
 const TTL_MS = 2_000;
 

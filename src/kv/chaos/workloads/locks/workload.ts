@@ -1,8 +1,8 @@
 /** Locks are taken in short turns, which race with the end of a lease, and in long turns, which last through faults. */
-import type { Workload } from '../workload.js';
-import { locksChecker } from './checker.js';
-import { CONTENDERS, longTurns } from './long-turns.js';
-import { shortTurns } from './short-turns.js';
+import type { Workload } from '../workload.ts';
+import { locksChecker } from './checker.ts';
+import { CONTENDERS, longTurns } from './long-turns.ts';
+import { shortTurns } from './short-turns.ts';
 
 const SHORT_TURN_CLIENTS = 3;
 

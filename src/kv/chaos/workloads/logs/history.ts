@@ -12,7 +12,7 @@ import {
   checkErrorCode,
   evidenceOf,
   UPGRADE_REQUIRED,
-} from '../calls.js';
+} from '../calls.ts';
 
 export type Branch = 'success' | 'failure';
 

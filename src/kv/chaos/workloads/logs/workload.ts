@@ -1,11 +1,11 @@
 /** Bursts of appends to a few logs, alone and in transactions of which many abort, with a reader that resumes and trims. */
 
-import type { SeededRandom } from '../../../../seeded-random.js';
-import { LEVEL_5 } from '../../../../shardctrl/index.js';
-import { entryKey } from '../../../api/data/log-keys.js';
-import type { QuorateClient } from '../../../client/index.js';
-import { type Call, type CheckEnvironment, type Checker, call, type Environment, required } from '../calls.js';
-import type { Workload, WorkloadRun } from '../workload.js';
+import type { SeededRandom } from '../../../../seeded-random.ts';
+import { LEVEL_5 } from '../../../../shardctrl/index.ts';
+import { entryKey } from '../../../api/data/log-keys.ts';
+import type { QuorateClient } from '../../../client/index.ts';
+import { type Call, type CheckEnvironment, type Checker, call, type Environment, required } from '../calls.ts';
+import type { Workload, WorkloadRun } from '../workload.ts';
 import {
   type Appended,
   type Branch,
@@ -15,7 +15,7 @@ import {
   type Input,
   LogsChecker,
   type Request,
-} from './history.js';
+} from './history.ts';
 
 type Document = Parameters<QuorateClient['rawTxn']>[0];
 type Operations = NonNullable<Document['success']>;

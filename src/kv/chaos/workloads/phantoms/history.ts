@@ -4,7 +4,7 @@
  * A comparison of a range does not show which keys it found, so the order of the operations cannot be derived from their
  * results, as `serializability.ts` does. A round has so few operations that all orders can be tried instead.
  */
-import type { Call } from '../calls.js';
+import type { Call } from '../calls.ts';
 
 /** Keys have short names here, and a range is the list of the round's keys that lie in it. */
 export type Keys = readonly string[];

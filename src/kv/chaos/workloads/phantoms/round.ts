@@ -1,9 +1,9 @@
 /** The requests of the phantom workload. Each round has eight keys of its own, and one range that most requests are about. */
 
-import type { SeededRandom } from '../../../../seeded-random.js';
-import type { QuorateClient } from '../../../client/index.js';
-import { call, type Environment, retryOptions } from '../calls.js';
-import type { Keys, Operation, Result, Test, Write } from './history.js';
+import type { SeededRandom } from '../../../../seeded-random.ts';
+import type { QuorateClient } from '../../../client/index.ts';
+import { call, type Environment, retryOptions } from '../calls.ts';
+import type { Keys, Operation, Result, Test, Write } from './history.ts';
 
 type Document = Parameters<QuorateClient['rawTxn']>[0];
 type Comparison = NonNullable<Document['compare']>[number];

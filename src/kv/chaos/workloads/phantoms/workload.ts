@@ -1,9 +1,9 @@
 /** Rounds of concurrent transactions that compare a range, while other requests insert and delete keys in it. */
 
-import { SeededRandom } from '../../../../seeded-random.js';
-import { LEVEL_5 } from '../../../../shardctrl/index.js';
-import type { QuorateClient } from '../../../client/index.js';
-import { jsonOf } from '../../support/raw-http.js';
+import { SeededRandom } from '../../../../seeded-random.ts';
+import { LEVEL_5 } from '../../../../shardctrl/index.ts';
+import type { QuorateClient } from '../../../client/index.ts';
+import { jsonOf } from '../../support/raw-http.ts';
 import {
   type Call,
   type CheckEnvironment,
@@ -13,11 +13,11 @@ import {
   evidenceOf,
   logEvent,
   UPGRADE_REQUIRED,
-} from '../calls.js';
-import { sendPlain } from '../plain-http.js';
-import type { Workload, WorkloadContext, WorkloadRun } from '../workload.js';
-import { checkRound, type Operation, type Result } from './history.js';
-import { type ListRequest, Round } from './round.js';
+} from '../calls.ts';
+import { sendPlain } from '../plain-http.ts';
+import type { Workload, WorkloadContext, WorkloadRun } from '../workload.ts';
+import { checkRound, type Operation, type Result } from './history.ts';
+import { type ListRequest, Round } from './round.ts';
 
 interface RoundEnd {
   readonly kind: 'event';

@@ -1,7 +1,7 @@
 /** The calls that the Redis workload logs. */
-import type { Resp } from '../../support/resp-client.js';
-import type { Call } from '../calls.js';
-import { type Command, ELEMENT_BYTES, SHARED_DATABASES, type Step } from './pipelines.js';
+import type { Resp } from '../../support/resp-client.ts';
+import type { Call } from '../calls.ts';
+import { type Command, ELEMENT_BYTES, SHARED_DATABASES, type Step } from './pipelines.ts';
 
 /** The `error` of a step whose connection closed before its last reply. */
 export const CLOSED = 'the connection was closed';

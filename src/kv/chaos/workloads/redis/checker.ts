@@ -1,9 +1,9 @@
 /** Checks the kind and time of each reply of the Redis workload, that resending is safe, and the history of the data. */
-import type { Call, CheckEnvironment, Checker } from '../calls.js';
-import { CLOSED, type Resend, type StepCall, type StepInput, UNEXPECTED } from './calls.js';
-import { RedisHistory } from './history.js';
-import { isWrite, Pipelines } from './pipelines.js';
-import { TimeLimit, type Wait } from './time-limit.js';
+import type { Call, CheckEnvironment, Checker } from '../calls.ts';
+import { CLOSED, type Resend, type StepCall, type StepInput, UNEXPECTED } from './calls.ts';
+import { RedisHistory } from './history.ts';
+import { isWrite, Pipelines } from './pipelines.ts';
+import { TimeLimit, type Wait } from './time-limit.ts';
 
 interface RedisCheckEnvironment extends CheckEnvironment {
   /** How much the network, clock drift and the machine's load may add to a time limit. */

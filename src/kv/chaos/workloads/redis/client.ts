@@ -1,9 +1,9 @@
 /** A client of the Redis workload. It sends pipelines as go-redis does, and logs each step. */
-import type { SeededRandom } from '../../../../seeded-random.js';
-import { encodeCommand, type Resp, type RespClient } from '../../support/resp-client.js';
-import { type Environment, logEvent } from '../calls.js';
-import { CLOSED, type ListShortener, type Resend, type StepCall, UNEXPECTED, WATCH_CONFLICT } from './calls.js';
-import { databaseAfter, describeStep, isWrite, requestsOf, type Step, select, single } from './pipelines.js';
+import type { SeededRandom } from '../../../../seeded-random.ts';
+import { encodeCommand, type Resp, type RespClient } from '../../support/resp-client.ts';
+import { type Environment, logEvent } from '../calls.ts';
+import { CLOSED, type ListShortener, type Resend, type StepCall, UNEXPECTED, WATCH_CONFLICT } from './calls.ts';
+import { databaseAfter, describeStep, isWrite, requestsOf, type Step, select, single } from './pipelines.ts';
 
 const MAX_ATTEMPTS = 3;
 /** A node takes 250 ms without input for the end of a pipeline, so one that was sent more slowly is not safe to resend. */

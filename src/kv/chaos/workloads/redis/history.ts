@@ -1,11 +1,11 @@
 /** Translates the replies of the Redis workload for the checkers. See `pipelines.ts` for the kinds of keys. */
-import { type Answer, HistoryRecorder, type Invocation } from '../../checker/history.js';
-import { checkLinearizable } from '../../checker/linearizability.js';
-import { registerModel } from '../../checker/register-model.js';
-import { type Access, checkSerializable, type Transaction } from '../../checker/serializability.js';
-import { type Call, type CheckEnvironment, evidenceOf } from '../calls.js';
-import { isShared, type ListTail, nameOf, type Reply, restoreList, type StepCall } from './calls.js';
-import { type Command, ELEMENT_BYTES } from './pipelines.js';
+import { type Answer, HistoryRecorder, type Invocation } from '../../checker/history.ts';
+import { checkLinearizable } from '../../checker/linearizability.ts';
+import { registerModel } from '../../checker/register-model.ts';
+import { type Access, checkSerializable, type Transaction } from '../../checker/serializability.ts';
+import { type Call, type CheckEnvironment, evidenceOf } from '../calls.ts';
+import { isShared, type ListTail, nameOf, type Reply, restoreList, type StepCall } from './calls.ts';
+import { type Command, ELEMENT_BYTES } from './pipelines.ts';
 
 interface LoggedTransaction extends Transaction {
   readonly call: Call;

@@ -5,7 +5,7 @@
  * - A *counter* only gets INCR, whose reply is its version.
  * - A *register* gets SET, DEL and FLUSHDB, in a database that only one client uses.
  */
-import type { SeededRandom } from '../../../../seeded-random.js';
+import type { SeededRandom } from '../../../../seeded-random.ts';
 
 /** Both have lists and counters with the same names, so a command in the wrong database changes checked data. */
 export const SHARED_DATABASES = [0, 1] as const;

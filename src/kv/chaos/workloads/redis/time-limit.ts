@@ -1,6 +1,6 @@
 /** Checks the time limit of docs/redis.md: failing commands share one timeout, and successful ones add their time. */
-import { type StepCall, WATCH_CONFLICT } from './calls.js';
-import { isWrite } from './pipelines.js';
+import { type StepCall, WATCH_CONFLICT } from './calls.ts';
+import { isWrite } from './pipelines.ts';
 
 /** 8 s for an outage, and a last attempt on the other shards. */
 const MAX_REPLY_MS = 10_000;

@@ -1,11 +1,11 @@
 /** Pipelines with MULTI, WATCH, SELECT and FLUSHDB over the Redis protocol. See docs/design/simulator.md for the checks. */
-import type { SeededRandom } from '../../../../seeded-random.js';
-import { RespClient } from '../../support/resp-client.js';
-import type { Workload } from '../workload.js';
-import { ListShortener, type StepCall } from './calls.js';
-import { redisChecker } from './checker.js';
-import { type Connect, RedisClient, type RedisEnvironment } from './client.js';
-import { command, isWrite, Pipelines, SHARED_DATABASES, type Step, single } from './pipelines.js';
+import type { SeededRandom } from '../../../../seeded-random.ts';
+import { RespClient } from '../../support/resp-client.ts';
+import type { Workload } from '../workload.ts';
+import { ListShortener, type StepCall } from './calls.ts';
+import { redisChecker } from './checker.ts';
+import { type Connect, RedisClient, type RedisEnvironment } from './client.ts';
+import { command, isWrite, Pipelines, SHARED_DATABASES, type Step, single } from './pipelines.ts';
 
 const CLIENTS = 4;
 const DATABASES = 16;

@@ -1,14 +1,14 @@
 /** `quorate roles`: lists, stores and deletes roles. */
 import type { Argv } from 'yargs';
-import type { Grant, Limits } from '../../../client/index.js';
-import { ENC_OPTION, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.js';
-import { parseByteSize, parseInteger, parseKey } from '../../args/values.js';
-import { confirmChange } from '../../common/confirm.js';
-import { UsageError, withHints } from '../../common/errors.js';
-import { print } from '../../common/output.js';
-import { renderRoles } from '../../render/access.js';
-import { keyFields, plural } from '../../render/format.js';
-import { withClient } from '../with-client.js';
+import type { Grant, Limits } from '../../../client/index.ts';
+import { ENC_OPTION, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.ts';
+import { parseByteSize, parseInteger, parseKey } from '../../args/values.ts';
+import { confirmChange } from '../../common/confirm.ts';
+import { UsageError, withHints } from '../../common/errors.ts';
+import { print } from '../../common/output.ts';
+import { renderRoles } from '../../render/access.ts';
+import { keyFields, plural } from '../../render/format.ts';
+import { withClient } from '../with-client.ts';
 
 const NAME = { type: 'string', demandOption: true, describe: 'Name of the role' } as const;
 const ACCESS = ['read', 'readwrite'] as const;

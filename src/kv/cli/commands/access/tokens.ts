@@ -1,14 +1,14 @@
 /** `quorate tokens`: creates, lists and revokes tokens, and describes the one in use. */
 import { existsSync } from 'node:fs';
 import type { Argv } from 'yargs';
-import type { NewTokenView, QuorateClient } from '../../../client/index.js';
-import { writeSecretFile } from '../../../config/secret-file.js';
-import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
-import { parseDuration, parseNameLists } from '../../args/values.js';
-import { CliError, withHints } from '../../common/errors.js';
-import { info, print } from '../../common/output.js';
-import { renderIdentity, renderTokens } from '../../render/access.js';
-import { withClient } from '../with-client.js';
+import type { NewTokenView, QuorateClient } from '../../../client/index.ts';
+import { writeSecretFile } from '../../../config/secret-file.ts';
+import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.ts';
+import { parseDuration, parseNameLists } from '../../args/values.ts';
+import { CliError, withHints } from '../../common/errors.ts';
+import { info, print } from '../../common/output.ts';
+import { renderIdentity, renderTokens } from '../../render/access.ts';
+import { withClient } from '../with-client.ts';
 
 const SEE_LIST = "see 'quorate tokens list'";
 const HINTS = { not_found: SEE_LIST, conflict: SEE_LIST };

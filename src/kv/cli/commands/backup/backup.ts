@@ -1,11 +1,11 @@
 /** `quorate backup`: the command group. */
 import type { Argv } from 'yargs';
-import type { GlobalOptions } from '../../args/options.js';
-import { backupCreateCommand } from './create.js';
-import { backupListCommand } from './list.js';
-import { backupLogCommand } from './log.js';
-import { backupTakeOverCommand } from './take-over.js';
-import { backupVerifyCommand } from './verify.js';
+import type { GlobalOptions } from '../../args/options.ts';
+import { backupCreateCommand } from './create.ts';
+import { backupListCommand } from './list.ts';
+import { backupLogCommand } from './log.ts';
+import { backupTakeOverCommand } from './take-over.ts';
+import { backupVerifyCommand } from './verify.ts';
 
 export const backupCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command('backup', 'Create, list and verify backups', (command) =>

@@ -1,26 +1,26 @@
 /** `quorate backup create`: writes a consistent backup of a running cluster. */
 
 import type { Argv } from 'yargs';
-import { MAX_POINT_INTERVAL_MS } from '../../../api/limits/cluster-limits.js';
-import { formatDuration } from '../../../api/text/duration.js';
-import { QuorateError } from '../../../client/errors.js';
-import { systemClock } from '../../../client/system-ports.js';
-import type { Manifest } from '../../../tools/backup/archive/manifest.js';
-import { openTarget } from '../../../tools/backup/archive/open-target.js';
-import type { CreateOptions } from '../../../tools/backup/create-backup.js';
-import type { FollowOptions } from '../../../tools/backup/points/continuous-backup.js';
-import { readClusterId } from '../../../tools/cluster-time.js';
-import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.js';
-import { parseDuration } from '../../args/values.js';
-import { confirmChange } from '../../common/confirm.js';
-import { CliError, ExitCode, UsageError, withHints } from '../../common/errors.js';
-import { info, print, printStreamed, warn } from '../../common/output.js';
-import { waitForSignal } from '../../common/stop-signals.js';
-import { byteText, durationText, plural } from '../../render/format.js';
-import { progressLine } from '../../render/progress-line.js';
-import { withClient } from '../with-client.js';
-import { secretOf, withTarget } from './options.js';
-import { summaryOf } from './summary.js';
+import { MAX_POINT_INTERVAL_MS } from '../../../api/limits/cluster-limits.ts';
+import { formatDuration } from '../../../api/text/duration.ts';
+import { QuorateError } from '../../../client/errors.ts';
+import { systemClock } from '../../../client/system-ports.ts';
+import type { Manifest } from '../../../tools/backup/archive/manifest.ts';
+import { openTarget } from '../../../tools/backup/archive/open-target.ts';
+import type { CreateOptions } from '../../../tools/backup/create-backup.ts';
+import type { FollowOptions } from '../../../tools/backup/points/continuous-backup.ts';
+import { readClusterId } from '../../../tools/cluster-time.ts';
+import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.ts';
+import { parseDuration } from '../../args/values.ts';
+import { confirmChange } from '../../common/confirm.ts';
+import { CliError, ExitCode, UsageError, withHints } from '../../common/errors.ts';
+import { info, print, printStreamed, warn } from '../../common/output.ts';
+import { waitForSignal } from '../../common/stop-signals.ts';
+import { byteText, durationText, plural } from '../../render/format.ts';
+import { progressLine } from '../../render/progress-line.ts';
+import { withClient } from '../with-client.ts';
+import { secretOf, withTarget } from './options.ts';
+import { summaryOf } from './summary.ts';
 
 const PERCENT = 100;
 /** Bounds the memory and the time that a listing of the target takes. */
@@ -42,8 +42,8 @@ function abortOnSignal(): AbortSignal {
 
 /** With `--no-access`, a backup must be possible while the controller has no majority. */
 async function settingsToSave(client: CreateOptions['client'], isOptional: boolean): Promise<Manifest['settings']> {
-  const { readSettings } = await import('../../../tools/backup/cluster-settings.js');
-  const { CONTROLLER_TIMEOUT_MS } = await import('../../../tools/backup/points/status-reporter.js');
+  const { readSettings } = await import('../../../tools/backup/cluster-settings.ts');
+  const { CONTROLLER_TIMEOUT_MS } = await import('../../../tools/backup/points/status-reporter.ts');
   return readSettings(client, isOptional ? { timeoutMs: CONTROLLER_TIMEOUT_MS } : {}).catch((error: unknown) => {
     if (!(error instanceof QuorateError && (isOptional || error.code === 'permission_denied'))) throw error;
     warn(`the backup will lack the cluster's settings: ${error.message}`);
@@ -52,7 +52,7 @@ async function settingsToSave(client: CreateOptions['client'], isOptional: boole
 }
 
 async function createWithProgress(options: Omit<CreateOptions, 'clock'>): Promise<Manifest> {
-  const { createBackup } = await import('../../../tools/backup/create-backup.js');
+  const { createBackup } = await import('../../../tools/backup/create-backup.ts');
   const line = await progressLine(PERCENT);
   let startedMs = performance.now();
   return createBackup({
@@ -73,7 +73,7 @@ async function createWithProgress(options: Omit<CreateOptions, 'clock'>): Promis
 
 /** A copy of a cluster, such as staging, must not add a backup that looks like the original's newest. */
 async function requireOwner(client: CreateOptions['client'], location: string): Promise<void> {
-  const { readOwnerFile, ownedByOther, NOT_OWNER_ADVICE } = await import('../../../tools/backup/points/ownership.js');
+  const { readOwnerFile, ownedByOther, NOT_OWNER_ADVICE } = await import('../../../tools/backup/points/ownership.ts');
   const owner = await readOwnerFile(await openTarget(location));
   if (owner === null) return;
   const clusterId = await readClusterId(client);
@@ -98,8 +98,8 @@ type FollowFlags = Omit<FollowOptions, 'client' | 'clock' | 'onPoint' | 'onBase'
 
 /** Describes the restore points that expire because `--keep` is shorter than before, as with `7m` for `7d`. */
 async function expiryText({ storage, secret, keepMs }: FollowFlags): Promise<string | null> {
-  const { readCatalog } = await import('../../../tools/backup/points/catalog.js');
-  const { readOwnership } = await import('../../../tools/backup/points/ownership.js');
+  const { readCatalog } = await import('../../../tools/backup/points/catalog.ts');
+  const { readOwnership } = await import('../../../tools/backup/points/ownership.ts');
   const { newest, catalog } = await readOwnership(storage, secret, await readCatalog(storage, secret));
   const formerMs = newest?.point.keep_ms;
   if (newest === null || formerMs === undefined || formerMs <= keepMs) return null;
@@ -111,7 +111,7 @@ async function expiryText({ storage, secret, keepMs }: FollowFlags): Promise<str
 async function follow(args: GlobalOptions & { readonly yes: boolean }, options: FollowFlags) {
   // Other commands succeed if their reader has seen enough. A supervisor must restart this one.
   process.stdout.prependListener('error', () => (process.exitCode = ExitCode.Failed));
-  const { ContinuousBackup } = await import('../../../tools/backup/points/continuous-backup.js');
+  const { ContinuousBackup } = await import('../../../tools/backup/points/continuous-backup.ts');
   const run = (client: FollowOptions['client']) =>
     new ContinuousBackup({
       ...options,
@@ -167,10 +167,10 @@ export const backupCreateCommand = (yargs: Argv<GlobalOptions>) =>
       const target = await openTarget(args.timestamped ? timestamped(args.target) : args.target);
       if (args.follow)
         return follow(args, { ...parseSchedule(args), storage: target, secret, maxPauseMs, access: args.access });
-      const { listPointFolders } = await import('../../../tools/backup/points/catalog.js');
+      const { listPointFolders } = await import('../../../tools/backup/points/catalog.ts');
       if ((await listPointFolders(target).catch(() => [])).length > 0)
         throw new CliError(`${target.location} holds restore points; add --follow or --timestamped`);
-      const { BackupWriter } = await import('../../../tools/backup/archive/backup-writer.js');
+      const { BackupWriter } = await import('../../../tools/backup/archive/backup-writer.ts');
       await withClient(args, async (client) => {
         if (args.timestamped) await requireOwner(client, args.target);
         const openWriter = () => BackupWriter.open(target, secret);

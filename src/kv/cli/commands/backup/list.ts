@@ -1,13 +1,13 @@
 /** `quorate backup list`: shows the backups at and below a location, without a cluster. */
 import type { Argv } from 'yargs';
-import type { FoundBackup } from '../../../tools/backup/archive/list-backups.js';
-import { openTarget } from '../../../tools/backup/archive/open-target.js';
-import type { GlobalOptions } from '../../args/options.js';
-import { type Colors, info, print, warn } from '../../common/output.js';
-import { byteText, countText, plural, printable } from '../../render/format.js';
-import { numeric, renderTable } from '../../render/table.js';
-import { findPoints, secretOf, withTarget } from './options.js';
-import { summaryOf, timelineLines, timelineOf } from './summary.js';
+import type { FoundBackup } from '../../../tools/backup/archive/list-backups.ts';
+import { openTarget } from '../../../tools/backup/archive/open-target.ts';
+import type { GlobalOptions } from '../../args/options.ts';
+import { type Colors, info, print, warn } from '../../common/output.ts';
+import { byteText, countText, plural, printable } from '../../render/format.ts';
+import { numeric, renderTable } from '../../render/table.ts';
+import { findPoints, secretOf, withTarget } from './options.ts';
+import { summaryOf, timelineLines, timelineOf } from './summary.ts';
 
 const COLUMNS = ['LOCATION', 'CREATED', numeric('KEYS'), numeric('STORED'), 'ENCRYPTED', 'STATE'];
 
@@ -43,7 +43,7 @@ export const backupListCommand = (yargs: Argv<GlobalOptions>) =>
     'List the backups and restorable times at a location; needs no cluster',
     (command) => withTarget(command).example('$0 backup list s3://backups/prod', 'List timestamped backups in S3'),
     async (args) => {
-      const { clustersIn, listBackups, targetOfBase } = await import('../../../tools/backup/archive/list-backups.js');
+      const { clustersIn, listBackups, targetOfBase } = await import('../../../tools/backup/archive/list-backups.ts');
       const secret = await secretOf(args);
       const storage = await openTarget(args.target);
       const found = await listBackups(storage, secret);
@@ -56,7 +56,7 @@ export const backupListCommand = (yargs: Argv<GlobalOptions>) =>
         info(`${printable(Buffer.from(target))} is a continuous backup; list it to see its restore points`);
       if (points?.catalog.entries.some(({ chain, span }) => chain.base !== null && span === null))
         warn("some restore points are corrupt, and are not listed as restorable; see 'quorate backup verify'");
-      const { readOwnerFile } = await import('../../../tools/backup/points/ownership.js');
+      const { readOwnerFile } = await import('../../../tools/backup/points/ownership.ts');
       const owner = points && ((await readOwnerFile(storage, warn))?.cluster_id ?? null);
       if (secret !== null) warnOfOtherKeys(found);
       else if (points !== null && found.some(({ encrypted }) => encrypted))

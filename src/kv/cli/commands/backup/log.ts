@@ -1,18 +1,18 @@
 /** `quorate backup log`: shows when keys changed, from the restore points alone. */
 import type { Argv } from 'yargs';
-import type { KvRecord } from '../../../api/data/keys.js';
-import { MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.js';
-import type { Finding, LogEntry } from '../../../tools/backup/points/change-log.js';
-import { type GlobalOptions, valueOption } from '../../args/options.js';
-import { parseTime } from '../../args/values.js';
-import { CliError, UsageError } from '../../common/errors.js';
-import { printWithLists } from '../../common/long-lists.js';
-import { info, warn, write } from '../../common/output.js';
-import { byteText, encodedBytes, keyFields, plural, printable, shorten } from '../../render/format.js';
-import { clearProgress, withProgress } from '../../render/progress-line.js';
-import { withTarget } from './options.js';
-import { selectionOf, withSelection } from './selection.js';
-import { openBackup } from './verify.js';
+import type { KvRecord } from '../../../api/data/keys.ts';
+import { MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.ts';
+import type { Finding, LogEntry } from '../../../tools/backup/points/change-log.ts';
+import { type GlobalOptions, valueOption } from '../../args/options.ts';
+import { parseTime } from '../../args/values.ts';
+import { CliError, UsageError } from '../../common/errors.ts';
+import { printWithLists } from '../../common/long-lists.ts';
+import { info, warn, write } from '../../common/output.ts';
+import { byteText, encodedBytes, keyFields, plural, printable, shorten } from '../../render/format.ts';
+import { clearProgress, withProgress } from '../../render/progress-line.ts';
+import { withTarget } from './options.ts';
+import { selectionOf, withSelection } from './selection.ts';
+import { openBackup } from './verify.ts';
 
 const TIME_WIDTH = 24;
 const COUNT_WIDTH = 7;
@@ -102,7 +102,7 @@ export const backupLogCommand = (yargs: Argv<GlobalOptions>) =>
       const points = await openBackup(args.target, args.keyFile);
       if (!('spans' in points))
         throw new CliError(`${args.target} is a single backup; compare it with 'quorate restore --prefix P --dry-run'`);
-      const { keyLog, prefixLog } = await import('../../../tools/backup/points/change-log.js');
+      const { keyLog, prefixLog } = await import('../../../tools/backup/points/change-log.ts');
       const read = selection.kind === 'key' ? keyLog : prefixLog;
       const { entries } = points.catalog;
       const searched = entries.filter(({ createdMs }) => createdMs >= sinceMs).length;

@@ -1,9 +1,9 @@
 /** The arguments that name a backup and its key. */
 
 import type { Argv } from 'yargs';
-import { readKeyFile } from '../../../tools/backup/archive/key-file.js';
-import type { Storage } from '../../../tools/backup/archive/target.js';
-import { valueOption } from '../../args/options.js';
+import { readKeyFile } from '../../../tools/backup/archive/key-file.ts';
+import type { Storage } from '../../../tools/backup/archive/target.ts';
+import { valueOption } from '../../args/options.ts';
 
 export const withTarget = <Options>(command: Argv<Options>) =>
   command
@@ -16,4 +16,4 @@ export const secretOf = async ({ keyFile }: { readonly keyFile: string | undefin
 
 /** Resolves to null if the target has no restore points. */
 export const findPoints = async (storage: Storage, secret: Buffer | null) =>
-  (await import('../../../tools/backup/points/restore-points.js')).RestorePoints.find(storage, secret);
+  (await import('../../../tools/backup/points/restore-points.ts')).RestorePoints.find(storage, secret);

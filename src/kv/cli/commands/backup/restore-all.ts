@@ -1,31 +1,31 @@
 /** `quorate restore` without a selection: loads a backup into an empty cluster, and reports what it leaves out. */
 import { resolve } from 'node:path';
-import type { TokenView } from '../../../api/index.js';
-import type { QuorateClient } from '../../../client/index.js';
-import type { BackupReader, Restorable } from '../../../tools/backup/archive/backup-reader.js';
-import { targetOfBase } from '../../../tools/backup/archive/list-backups.js';
-import { openTarget } from '../../../tools/backup/archive/open-target.js';
-import { planSettings, type SettingChange } from '../../../tools/backup/cluster-settings.js';
-import type { PointReader } from '../../../tools/backup/points/point-reader.js';
-import type { RestorePoints } from '../../../tools/backup/points/restore-points.js';
-import { type RemainingAccess, remainingAccess } from '../../../tools/backup/restore-access.js';
+import type { TokenView } from '../../../api/index.ts';
+import type { QuorateClient } from '../../../client/index.ts';
+import type { BackupReader, Restorable } from '../../../tools/backup/archive/backup-reader.ts';
+import { targetOfBase } from '../../../tools/backup/archive/list-backups.ts';
+import { openTarget } from '../../../tools/backup/archive/open-target.ts';
+import { planSettings, type SettingChange } from '../../../tools/backup/cluster-settings.ts';
+import type { PointReader } from '../../../tools/backup/points/point-reader.ts';
+import type { RestorePoints } from '../../../tools/backup/points/restore-points.ts';
+import { type RemainingAccess, remainingAccess } from '../../../tools/backup/restore-access.ts';
 import {
   abortRestore,
   checkLimits,
   type RestoreOptions,
   restorableKeys,
   restoreCluster,
-} from '../../../tools/backup/restore-cluster.js';
-import type { GlobalOptions } from '../../args/options.js';
-import { confirmChange } from '../../common/confirm.js';
-import { print, warn } from '../../common/output.js';
-import { poll } from '../../common/poll.js';
-import { withAccess } from '../../render/access.js';
-import { keyFields, keyLines, plural, printable } from '../../render/format.js';
-import { withProgress } from '../../render/progress-line.js';
-import { withClient } from '../with-client.js';
-import { findPoints, secretOf } from './options.js';
-import { settingLines, settingsQuestion, settingWarnings } from './settings-text.js';
+} from '../../../tools/backup/restore-cluster.ts';
+import type { GlobalOptions } from '../../args/options.ts';
+import { confirmChange } from '../../common/confirm.ts';
+import { print, warn } from '../../common/output.ts';
+import { poll } from '../../common/poll.ts';
+import { withAccess } from '../../render/access.ts';
+import { keyFields, keyLines, plural, printable } from '../../render/format.ts';
+import { withProgress } from '../../render/progress-line.ts';
+import { withClient } from '../with-client.ts';
+import { findPoints, secretOf } from './options.ts';
+import { settingLines, settingsQuestion, settingWarnings } from './settings-text.ts';
 
 type Arguments = GlobalOptions & {
   access: boolean;

@@ -1,25 +1,25 @@
 /** `quorate restore` with `--prefix` or `--key`: undoes the differences in a live cluster, and names the keys. */
 
-import type { QuorateClient } from '../../../client/index.js';
-import { isOfAncestor } from '../../../tools/backup/ancestry.js';
-import type { Selection } from '../../../tools/backup/archive/name-range.js';
+import type { QuorateClient } from '../../../client/index.ts';
+import { isOfAncestor } from '../../../tools/backup/ancestry.ts';
+import type { Selection } from '../../../tools/backup/archive/name-range.ts';
 import {
   type Difference,
   type PrefixCounts,
   type PrefixOptions,
   restorePrefix,
   type SkipReason,
-} from '../../../tools/backup/restore-prefix.js';
-import { readClusterId } from '../../../tools/cluster-time.js';
-import type { GlobalOptions } from '../../args/options.js';
-import { confirmChange } from '../../common/confirm.js';
-import { CliError } from '../../common/errors.js';
-import { printWithLists, SpooledList } from '../../common/long-lists.js';
-import { print, warn } from '../../common/output.js';
-import { keyFields, keyLines, plural, printable, scopeText } from '../../render/format.js';
-import { withStatus } from '../../render/progress-line.js';
-import { withClient } from '../with-client.js';
-import type { Chosen } from './restore-all.js';
+} from '../../../tools/backup/restore-prefix.ts';
+import { readClusterId } from '../../../tools/cluster-time.ts';
+import type { GlobalOptions } from '../../args/options.ts';
+import { confirmChange } from '../../common/confirm.ts';
+import { CliError } from '../../common/errors.ts';
+import { printWithLists, SpooledList } from '../../common/long-lists.ts';
+import { print, warn } from '../../common/output.ts';
+import { keyFields, keyLines, plural, printable, scopeText } from '../../render/format.ts';
+import { withStatus } from '../../render/progress-line.ts';
+import { withClient } from '../with-client.ts';
+import type { Chosen } from './restore-all.ts';
 
 /** For each finding, in the table format. */
 const KEYS_SHOWN = 100;

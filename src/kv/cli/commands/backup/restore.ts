@@ -1,15 +1,15 @@
 /** `quorate restore`: loads a backup into an empty cluster, or writes part of one to a live cluster. */
 import type { Argv } from 'yargs';
-import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.js';
-import { parseTime } from '../../args/values.js';
-import { CliError, UsageError, withHints } from '../../common/errors.js';
-import { info } from '../../common/output.js';
-import { durationText } from '../../render/format.js';
-import { withProgress } from '../../render/progress-line.js';
-import { withTarget } from './options.js';
-import type { Chosen } from './restore-all.js';
-import { selectionOf, withSelection } from './selection.js';
-import { openBackup, verifyWithProgress } from './verify.js';
+import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.ts';
+import { parseTime } from '../../args/values.ts';
+import { CliError, UsageError, withHints } from '../../common/errors.ts';
+import { info } from '../../common/output.ts';
+import { durationText } from '../../render/format.ts';
+import { withProgress } from '../../render/progress-line.ts';
+import { withTarget } from './options.ts';
+import type { Chosen } from './restore-all.ts';
+import { selectionOf, withSelection } from './selection.ts';
+import { openBackup, verifyWithProgress } from './verify.ts';
 
 const RERUN = "see 'quorate status', then run the command again";
 const HINTS = {
@@ -67,15 +67,15 @@ export const restoreCommand = (yargs: Argv<GlobalOptions>) =>
         if (target !== undefined || selection !== null)
           throw new UsageError('--abort: takes no target and no --prefix or --key');
         if (args.dryRun || args.at !== undefined) throw new UsageError('--abort: takes no --dry-run and no --at');
-        return withHints(HINTS, async () => (await import('./restore-all.js')).abort(args));
+        return withHints(HINTS, async () => (await import('./restore-all.ts')).abort(args));
       }
       if (target === undefined) throw new UsageError('missing target: a directory, or s3://bucket/path');
       const chosen = await choose(target, args.keyFile, args.at === undefined ? null : parseTime('--at', args.at));
       await verifyWithProgress(chosen.backup);
       await withHints(HINTS, async () =>
         selection === null
-          ? (await import('./restore-all.js')).restoreAll(args, chosen)
-          : (await import('./restore-part.js')).restorePart(args, chosen, selection),
+          ? (await import('./restore-all.ts')).restoreAll(args, chosen)
+          : (await import('./restore-part.ts')).restorePart(args, chosen, selection),
       );
     },
   );

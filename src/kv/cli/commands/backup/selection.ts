@@ -1,10 +1,10 @@
 /** The options that `restore` and `backup log` share. */
 import type { Argv } from 'yargs';
-import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
-import type { Selection } from '../../../tools/backup/archive/name-range.js';
-import { booleanOption, ENC_OPTION, valueOption } from '../../args/options.js';
-import { parseKey } from '../../args/values.js';
-import { UsageError } from '../../common/errors.js';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.ts';
+import type { Selection } from '../../../tools/backup/archive/name-range.ts';
+import { booleanOption, ENC_OPTION, valueOption } from '../../args/options.ts';
+import { parseKey } from '../../args/values.ts';
+import { UsageError } from '../../common/errors.ts';
 
 export const withSelection = <Options>(command: Argv<Options>, describe: Record<Selection['kind'], string>) =>
   command

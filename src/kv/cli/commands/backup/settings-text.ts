@@ -1,6 +1,6 @@
 /** Describes the cluster settings in a backup, and what a restore does with them. */
-import type { SettingChange } from '../../../tools/backup/cluster-settings.js';
-import { plural, printable, shorten } from '../../render/format.js';
+import type { SettingChange } from '../../../tools/backup/cluster-settings.ts';
+import { plural, printable, shorten } from '../../render/format.ts';
 
 const VALUE_WIDTH = 200;
 

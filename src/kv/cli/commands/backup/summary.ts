@@ -1,9 +1,9 @@
 /** The output that describes a backup or its restore points. */
 
-import type { Manifest } from '../../../tools/backup/archive/manifest.js';
-import type { Span } from '../../../tools/backup/points/catalog.js';
-import type { Colors } from '../../common/output.js';
-import { plural } from '../../render/format.js';
+import type { Manifest } from '../../../tools/backup/archive/manifest.ts';
+import type { Span } from '../../../tools/backup/points/catalog.ts';
+import type { Colors } from '../../common/output.ts';
+import { plural } from '../../render/format.ts';
 
 export const summaryOf = ({ id, cluster_id, created, shards, files }: Manifest, encrypted: boolean) => ({
   id,

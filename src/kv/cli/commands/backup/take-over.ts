@@ -1,14 +1,14 @@
 /** `quorate backup take-over`: lets this cluster continue the continuous backup of a cluster that it replaces. */
 import type { Argv } from 'yargs';
-import { systemClock } from '../../../client/system-ports.js';
-import { openTarget } from '../../../tools/backup/archive/open-target.js';
-import type { StoredPoint } from '../../../tools/backup/points/point-file.js';
-import { type GlobalOptions, YES_OPTION } from '../../args/options.js';
-import { confirmChange } from '../../common/confirm.js';
-import { info, print, warn } from '../../common/output.js';
-import { plural } from '../../render/format.js';
-import { withClient } from '../with-client.js';
-import { secretOf, withTarget } from './options.js';
+import { systemClock } from '../../../client/system-ports.ts';
+import { openTarget } from '../../../tools/backup/archive/open-target.ts';
+import type { StoredPoint } from '../../../tools/backup/points/point-file.ts';
+import { type GlobalOptions, YES_OPTION } from '../../args/options.ts';
+import { confirmChange } from '../../common/confirm.ts';
+import { info, print, warn } from '../../common/output.ts';
+import { plural } from '../../render/format.ts';
+import { withClient } from '../with-client.ts';
+import { secretOf, withTarget } from './options.ts';
 
 const changeText = (location: string, { cluster_id: owner, keys, created }: StoredPoint): string =>
   `It will take ${location} from cluster ${owner}, which had ${plural(keys, 'key')} at ${created}. The restore points of that cluster will expire.`;
@@ -22,7 +22,7 @@ export const backupTakeOverCommand = (yargs: Argv<GlobalOptions>) =>
         .option('yes', YES_OPTION)
         .example('$0 backup take-over s3://backups/prod', 'Continue the backup of a lost cluster'),
     async (args) => {
-      const { takeOver } = await import('../../../tools/backup/points/take-over.js');
+      const { takeOver } = await import('../../../tools/backup/points/take-over.ts');
       const [storage, secret] = [await openTarget(args.target), await secretOf(args)];
       const result = await withClient(args, (client) =>
         takeOver({

@@ -2,24 +2,24 @@
 
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 import type { Argv } from 'yargs';
-import { tokenView } from '../../../api/auth/token-view.js';
-import type { BackupReader } from '../../../tools/backup/archive/backup-reader.js';
-import { openTarget } from '../../../tools/backup/archive/open-target.js';
-import { BackupError, NoBackupError, type Storage } from '../../../tools/backup/archive/target.js';
-import type { RestorePoints } from '../../../tools/backup/points/restore-points.js';
-import type { GlobalOptions } from '../../args/options.js';
-import { WrongOperand } from '../../common/errors.js';
-import { print } from '../../common/output.js';
-import { withAccess } from '../../render/access.js';
-import { byteText, plural } from '../../render/format.js';
-import { withProgress } from '../../render/progress-line.js';
-import { findPoints, secretOf, withTarget } from './options.js';
-import { savedSettingsLine } from './settings-text.js';
-import { summaryOf, timelineLines, timelineOf } from './summary.js';
+import { tokenView } from '../../../api/auth/token-view.ts';
+import type { BackupReader } from '../../../tools/backup/archive/backup-reader.ts';
+import { openTarget } from '../../../tools/backup/archive/open-target.ts';
+import { BackupError, NoBackupError, type Storage } from '../../../tools/backup/archive/target.ts';
+import type { RestorePoints } from '../../../tools/backup/points/restore-points.ts';
+import type { GlobalOptions } from '../../args/options.ts';
+import { WrongOperand } from '../../common/errors.ts';
+import { print } from '../../common/output.ts';
+import { withAccess } from '../../render/access.ts';
+import { byteText, plural } from '../../render/format.ts';
+import { withProgress } from '../../render/progress-line.ts';
+import { findPoints, secretOf, withTarget } from './options.ts';
+import { savedSettingsLine } from './settings-text.ts';
+import { summaryOf, timelineLines, timelineOf } from './summary.ts';
 
 /** If the target is a folder of backups, names the newest complete one. Choosing it is left to the user. */
 async function explainMissing(error: NoBackupError, storage: Storage, secret: Buffer | null): Promise<Error> {
-  const { clustersIn, listBackups, targetOfBase } = await import('../../../tools/backup/archive/list-backups.js');
+  const { clustersIn, listBackups, targetOfBase } = await import('../../../tools/backup/archive/list-backups.ts');
   const found = await listBackups(storage, secret).catch((failure: unknown) => {
     if (failure instanceof BackupError) return [];
     throw failure;
@@ -49,7 +49,7 @@ async function explainMissing(error: NoBackupError, storage: Storage, secret: Bu
 const YOUNG_GENERATION_BYTES = 16 * 1024 * 1024;
 
 /**
- * The readers bound what they keep, but V8 lets garbage grow to several times that, and in Node.js 24 the young generation
+ * The readers bound what they keep, but V8 lets garbage grow to several times that, and the young generation
  * to 128 MiB. Its maximum can be set only at startup, so its growth is turned off once it is large enough.
  */
 function limitHeapGrowth(): void {
@@ -65,7 +65,7 @@ function limitHeapGrowth(): void {
 /** Opens a single backup, or else the restore points at the location. */
 export async function openBackup(location: string, keyFile: string | undefined): Promise<BackupReader | RestorePoints> {
   limitHeapGrowth();
-  const { BackupReader } = await import('../../../tools/backup/archive/backup-reader.js');
+  const { BackupReader } = await import('../../../tools/backup/archive/backup-reader.ts');
   const [storage, secret] = [await openTarget(location), await secretOf({ keyFile })];
   return BackupReader.open(storage, secret).catch(async (error: unknown) => {
     if (!(error instanceof NoBackupError)) throw error;

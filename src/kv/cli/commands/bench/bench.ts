@@ -1,13 +1,13 @@
 /** `quorate bench`: puts a cluster under load, and measures it. */
 import type { Argv } from 'yargs';
-import { MAX_VALUE_BYTES } from '../../../api/limits/cluster-limits.js';
-import type { Mix } from '../../../tools/bench/workload.js';
-import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.js';
-import { parseByteSize, parseDuration, parseInteger } from '../../args/values.js';
-import { confirmChange } from '../../common/confirm.js';
-import { UsageError } from '../../common/errors.js';
-import { byteText, plural } from '../../render/format.js';
-import { withClient } from '../with-client.js';
+import { MAX_VALUE_BYTES } from '../../../api/limits/cluster-limits.ts';
+import type { Mix } from '../../../tools/bench/workload.ts';
+import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.ts';
+import { parseByteSize, parseDuration, parseInteger } from '../../args/values.ts';
+import { confirmChange } from '../../common/confirm.ts';
+import { UsageError } from '../../common/errors.ts';
+import { byteText, plural } from '../../render/format.ts';
+import { withClient } from '../with-client.ts';
 
 const MAX_KEYS = 1_000_000_000;
 const MAX_RATE = 10_000_000;
@@ -61,7 +61,7 @@ export const benchCommand = (yargs: Argv<GlobalOptions>) =>
         concurrency: parseInteger('--concurrency', args.concurrency, 1, MAX_CONCURRENCY),
       };
       const globals = { ...args, output: args.json ? 'json' : args.output };
-      const { runBench } = await import('./run-bench.js');
+      const { runBench } = await import('./run-bench.ts');
       await withClient(globals, async (client) => {
         const data = `${plural(keys, 'key')} (${byteText(keys * valueBytes)}) under a new prefix`;
         const rate = schedule.rate === 0 ? 'at full speed' : `at ${schedule.rate} per second`;

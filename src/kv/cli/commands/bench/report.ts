@@ -1,7 +1,7 @@
 /** Formats the figures of `quorate bench`. */
-import type { Figures, Schedule } from '../../../tools/bench/measurement.js';
-import { describeError } from '../../common/errors.js';
-import { durationText, plural } from '../../render/format.js';
+import type { Figures, Schedule } from '../../../tools/bench/measurement.ts';
+import { describeError } from '../../common/errors.ts';
+import { durationText, plural } from '../../render/format.ts';
 
 const rounded = (value: number, digits: number): number => Number(value.toFixed(digits));
 const perSecond = ({ succeeded, durationMs }: Figures): number =>

@@ -1,18 +1,18 @@
 /** Runs `quorate bench`: loads the keys, measures, and deletes the keys however the run ends. */
 import { randomBytes } from 'node:crypto';
-import { type QuorateClient, QuorateError } from '../../../client/index.js';
-import { systemClock, systemRandom } from '../../../client/system-ports.js';
-import { HttpPool } from '../../../tools/bench/http-pool.js';
-import { type Figures, Measurement, type MeasurementPorts, type Schedule } from '../../../tools/bench/measurement.js';
-import { Workload, type WorkloadOptions } from '../../../tools/bench/workload.js';
-import { connectionOptions } from '../../args/connection.js';
-import { type GlobalOptions, timeoutMsOf } from '../../args/options.js';
-import { CliError, describeError, ExitCode, reworded } from '../../common/errors.js';
-import { exitOnStdoutError, info, print, warn } from '../../common/output.js';
-import { shellWord } from '../../common/shell.js';
-import { waitForSignal } from '../../common/stop-signals.js';
-import { durationText, plural } from '../../render/format.js';
-import { figuresLine, HEADER, summaryFields, summaryNotes } from './report.js';
+import { type QuorateClient, QuorateError } from '../../../client/index.ts';
+import { systemClock, systemRandom } from '../../../client/system-ports.ts';
+import { HttpPool } from '../../../tools/bench/http-pool.ts';
+import { type Figures, Measurement, type MeasurementPorts, type Schedule } from '../../../tools/bench/measurement.ts';
+import { Workload, type WorkloadOptions } from '../../../tools/bench/workload.ts';
+import { connectionOptions } from '../../args/connection.ts';
+import { type GlobalOptions, timeoutMsOf } from '../../args/options.ts';
+import { CliError, describeError, ExitCode, reworded } from '../../common/errors.ts';
+import { exitOnStdoutError, info, print, warn } from '../../common/output.ts';
+import { shellWord } from '../../common/shell.ts';
+import { waitForSignal } from '../../common/stop-signals.ts';
+import { durationText, plural } from '../../render/format.ts';
+import { figuresLine, HEADER, summaryFields, summaryNotes } from './report.ts';
 
 export interface BenchOptions extends Omit<WorkloadOptions, 'prefix'> {
   readonly schedule: Schedule;

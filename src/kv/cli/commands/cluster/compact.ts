@@ -1,14 +1,14 @@
 /** `quorate compact`: frees the disk space of deleted data now, and shows each node's usage before and after. */
 import type { Argv } from 'yargs';
-import type { CompactionView, QuorateClient } from '../../../client/index.js';
-import { booleanOption, type GlobalOptions, valueOption, WAIT_OPTION } from '../../args/options.js';
-import { CliError, UsageError } from '../../common/errors.js';
-import { type Colors, print, printAndFail } from '../../common/output.js';
-import { poll } from '../../common/poll.js';
-import { byteText } from '../../render/format.js';
-import { progressLine } from '../../render/progress-line.js';
-import { numeric, renderTable } from '../../render/table.js';
-import { withClient } from '../with-client.js';
+import type { CompactionView, QuorateClient } from '../../../client/index.ts';
+import { booleanOption, type GlobalOptions, valueOption, WAIT_OPTION } from '../../args/options.ts';
+import { CliError, UsageError } from '../../common/errors.ts';
+import { type Colors, print, printAndFail } from '../../common/output.ts';
+import { poll } from '../../common/poll.ts';
+import { byteText } from '../../render/format.ts';
+import { progressLine } from '../../render/progress-line.ts';
+import { numeric, renderTable } from '../../render/table.ts';
+import { withClient } from '../with-client.ts';
 
 const pendingIn = ({ nodes }: CompactionView): number => nodes.reduce((sum, { pending }) => sum + pending.length, 0);
 

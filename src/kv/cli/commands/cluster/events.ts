@@ -1,15 +1,15 @@
 /** `quorate events`: lists recent changes of peers, leaders and plans, and other events that the nodes logged. */
 
 import type { Argv } from 'yargs';
-import { EVENTS_KEPT } from '../../../api/limits/cluster-limits.js';
-import { listText } from '../../../api/text/list.js';
-import type { EventView } from '../../../client/index.js';
-import { type GlobalOptions, valueOption } from '../../args/options.js';
-import { parseInteger } from '../../args/values.js';
-import { type Colors, print, warn } from '../../common/output.js';
-import { printable } from '../../render/format.js';
-import { renderTable } from '../../render/table.js';
-import { withClient } from '../with-client.js';
+import { EVENTS_KEPT } from '../../../api/limits/cluster-limits.ts';
+import { listText } from '../../../api/text/list.ts';
+import type { EventView } from '../../../client/index.ts';
+import { type GlobalOptions, valueOption } from '../../args/options.ts';
+import { parseInteger } from '../../args/values.ts';
+import { type Colors, print, warn } from '../../common/output.ts';
+import { printable } from '../../render/format.ts';
+import { renderTable } from '../../render/table.ts';
+import { withClient } from '../with-client.ts';
 
 /** Appends the fields that the message does not mention. */
 function describe({ message, fields }: EventView): string {

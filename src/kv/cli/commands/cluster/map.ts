@@ -1,14 +1,14 @@
 /** `quorate map`: shows slot ownership. */
 import type { Argv } from 'yargs';
-import { countSlots } from '../../../../shardctrl/model/slot-ranges.js';
-import type { MapView } from '../../../client/index.js';
-import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
-import { parseInteger } from '../../args/values.js';
-import { type Colors, print } from '../../common/output.js';
-import { hasWeights, labelText, shorten, slotRanges } from '../../render/format.js';
-import { leadersOf, renderRing } from '../../render/ring.js';
-import { numeric, renderTable } from '../../render/table.js';
-import { withClient } from '../with-client.js';
+import { countSlots } from '../../../../shardctrl/model/slot-ranges.ts';
+import type { MapView } from '../../../client/index.ts';
+import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.ts';
+import { parseInteger } from '../../args/values.ts';
+import { type Colors, print } from '../../common/output.ts';
+import { hasWeights, labelText, shorten, slotRanges } from '../../render/format.ts';
+import { leadersOf, renderRing } from '../../render/ring.ts';
+import { numeric, renderTable } from '../../render/table.ts';
+import { withClient } from '../with-client.ts';
 
 async function render(colors: Colors, view: MapView): Promise<string> {
   const weighted = hasWeights(view.shards);

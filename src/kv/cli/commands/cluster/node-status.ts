@@ -1,8 +1,8 @@
 /** Loads and renders the nodes for `status` and `nodes list`. */
-import type { ClusterView, QuorateClient, StatsView } from '../../../client/index.js';
-import type { Colors } from '../../common/output.js';
-import { renderNodes } from '../../render/cluster.js';
-import { renderNodeStats } from '../../render/node-stats.js';
+import type { ClusterView, QuorateClient, StatsView } from '../../../client/index.ts';
+import type { Colors } from '../../common/output.ts';
+import { renderNodes } from '../../render/cluster.ts';
+import { renderNodeStats } from '../../render/node-stats.ts';
 
 /** A node waits up to 1 s for its peers. */
 const STATS_TIMEOUT_MS = 2_000;

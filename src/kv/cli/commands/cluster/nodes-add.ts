@@ -1,14 +1,14 @@
 /** `quorate nodes add`: adds a node and waits until it is healthy. */
 import type { Argv } from 'yargs';
-import { parseAddress } from '../../../../raft/transport/address.js';
-import type { ClusterView, NodeView, QuorateClient } from '../../../client/index.js';
-import { type GlobalOptions, WAIT_OPTION } from '../../args/options.js';
-import { CliError, UsageError, withHints } from '../../common/errors.js';
-import { print } from '../../common/output.js';
-import { poll } from '../../common/poll.js';
-import { renderNodes } from '../../render/cluster.js';
-import { progressLine } from '../../render/progress-line.js';
-import { withClient } from '../with-client.js';
+import { parseAddress } from '../../../../raft/transport/address.ts';
+import type { ClusterView, NodeView, QuorateClient } from '../../../client/index.ts';
+import { type GlobalOptions, WAIT_OPTION } from '../../args/options.ts';
+import { CliError, UsageError, withHints } from '../../common/errors.ts';
+import { print } from '../../common/output.ts';
+import { poll } from '../../common/poll.ts';
+import { renderNodes } from '../../render/cluster.ts';
+import { progressLine } from '../../render/progress-line.ts';
+import { withClient } from '../with-client.ts';
 
 const HINTS = {
   unavailable: 'check that the node is running with join configured and that this is its peer address',

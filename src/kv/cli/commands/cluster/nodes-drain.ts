@@ -1,16 +1,16 @@
 /** `quorate nodes drain`: moves all replicas off a node and waits until it is removed. */
 import type { Argv } from 'yargs';
-import { QuorateError } from '../../../client/errors.js';
-import type { ClusterView, QuorateClient } from '../../../client/index.js';
-import { booleanOption, type GlobalOptions, WAIT_OPTION, YES_OPTION } from '../../args/options.js';
-import { confirmChange } from '../../common/confirm.js';
-import { CliError, UsageError, withHints } from '../../common/errors.js';
-import { print } from '../../common/output.js';
-import { poll } from '../../common/poll.js';
-import { replicasOn, replicasText, transfersIn, withTransfers } from '../../render/cluster.js';
-import { plural, shorten } from '../../render/format.js';
-import { progressLine } from '../../render/progress-line.js';
-import { withClient } from '../with-client.js';
+import { QuorateError } from '../../../client/errors.ts';
+import type { ClusterView, QuorateClient } from '../../../client/index.ts';
+import { booleanOption, type GlobalOptions, WAIT_OPTION, YES_OPTION } from '../../args/options.ts';
+import { confirmChange } from '../../common/confirm.ts';
+import { CliError, UsageError, withHints } from '../../common/errors.ts';
+import { print } from '../../common/output.ts';
+import { poll } from '../../common/poll.ts';
+import { replicasOn, replicasText, transfersIn, withTransfers } from '../../render/cluster.ts';
+import { plural, shorten } from '../../render/format.ts';
+import { progressLine } from '../../render/progress-line.ts';
+import { withClient } from '../with-client.ts';
 
 const SHARDS_WIDTH = 48;
 

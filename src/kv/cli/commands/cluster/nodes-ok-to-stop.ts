@@ -1,9 +1,9 @@
 /** `quorate nodes ok-to-stop`: tells scripts whether every group keeps its majority without a node. */
 import type { Argv } from 'yargs';
-import type { GlobalOptions } from '../../args/options.js';
-import { CliError } from '../../common/errors.js';
-import { print, printAndFail } from '../../common/output.js';
-import { withClient } from '../with-client.js';
+import type { GlobalOptions } from '../../args/options.ts';
+import { CliError } from '../../common/errors.ts';
+import { print, printAndFail } from '../../common/output.ts';
+import { withClient } from '../with-client.ts';
 
 export const nodesOkToStopCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(

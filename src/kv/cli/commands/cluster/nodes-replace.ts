@@ -1,12 +1,12 @@
 /** `quorate nodes replace`: readmits a node that has lost its data and waits until its replicas are rebuilt. */
 import type { Argv } from 'yargs';
-import { type GlobalOptions, WAIT_OPTION, YES_OPTION } from '../../args/options.js';
-import { confirmChange } from '../../common/confirm.js';
-import { withHints } from '../../common/errors.js';
-import { print } from '../../common/output.js';
-import { renderNodes, replicasText } from '../../render/cluster.js';
-import { withClient } from '../with-client.js';
-import { waitUntilRebuilt } from './rebuild-progress.js';
+import { type GlobalOptions, WAIT_OPTION, YES_OPTION } from '../../args/options.ts';
+import { confirmChange } from '../../common/confirm.ts';
+import { withHints } from '../../common/errors.ts';
+import { print } from '../../common/output.ts';
+import { renderNodes, replicasText } from '../../render/cluster.ts';
+import { withClient } from '../with-client.ts';
+import { waitUntilRebuilt } from './rebuild-progress.ts';
 
 const HINTS = {
   plan_impossible: 'bring the other members back with their data first',

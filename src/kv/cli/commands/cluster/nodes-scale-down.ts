@@ -1,13 +1,13 @@
 /** `quorate nodes scale-down`: drains several nodes in a way that is safe to repeat. The Helm chart's hooks run it. */
 import type { Argv } from 'yargs';
-import { checkDrain } from '../../../../shardctrl/model/drain-check.js';
-import type { ClusterView, QuorateClient } from '../../../client/index.js';
-import { type GlobalOptions, timeoutMsOf, YES_OPTION } from '../../args/options.js';
-import { CliError } from '../../common/errors.js';
-import { print } from '../../common/output.js';
-import { poll } from '../../common/poll.js';
-import { withClient } from '../with-client.js';
-import { confirmDrain, requestRemoval, waitUntilRemoved } from './nodes-drain.js';
+import { checkDrain } from '../../../../shardctrl/model/drain-check.ts';
+import type { ClusterView, QuorateClient } from '../../../client/index.ts';
+import { type GlobalOptions, timeoutMsOf, YES_OPTION } from '../../args/options.ts';
+import { CliError } from '../../common/errors.ts';
+import { print } from '../../common/output.ts';
+import { poll } from '../../common/poll.ts';
+import { withClient } from '../with-client.ts';
+import { confirmDrain, requestRemoval, waitUntilRemoved } from './nodes-drain.ts';
 
 const lacksLeader = ({ controller, shards }: ClusterView): boolean =>
   controller.leader === null || shards.some(({ state }) => state === 'no_leader');

@@ -1,15 +1,15 @@
 /** `quorate nodes`: the command group and its `list` subcommand. */
 
 import type { Argv } from 'yargs';
-import type { GlobalOptions } from '../../args/options.js';
-import { print } from '../../common/output.js';
-import { withClient } from '../with-client.js';
-import { loadNodeStatus, renderNodeStatus } from './node-status.js';
-import { nodesAddCommand } from './nodes-add.js';
-import { nodesDrainCommand } from './nodes-drain.js';
-import { nodesOkToStopCommand } from './nodes-ok-to-stop.js';
-import { nodesReplaceCommand } from './nodes-replace.js';
-import { nodesScaleDownCommand } from './nodes-scale-down.js';
+import type { GlobalOptions } from '../../args/options.ts';
+import { print } from '../../common/output.ts';
+import { withClient } from '../with-client.ts';
+import { loadNodeStatus, renderNodeStatus } from './node-status.ts';
+import { nodesAddCommand } from './nodes-add.ts';
+import { nodesDrainCommand } from './nodes-drain.ts';
+import { nodesOkToStopCommand } from './nodes-ok-to-stop.ts';
+import { nodesReplaceCommand } from './nodes-replace.ts';
+import { nodesScaleDownCommand } from './nodes-scale-down.ts';
 
 const nodesListCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(

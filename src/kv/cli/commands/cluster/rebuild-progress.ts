@@ -1,10 +1,10 @@
 /** Follows the replacement of nodes and the rebuild of their replicas. */
-import type { ClusterView, QuorateClient } from '../../../client/index.js';
-import { CliError } from '../../common/errors.js';
-import { poll } from '../../common/poll.js';
-import { replicasOn, withTransfers } from '../../render/cluster.js';
-import { plural } from '../../render/format.js';
-import { progressLine } from '../../render/progress-line.js';
+import type { ClusterView, QuorateClient } from '../../../client/index.ts';
+import { CliError } from '../../common/errors.ts';
+import { poll } from '../../common/poll.ts';
+import { replicasOn, withTransfers } from '../../render/cluster.ts';
+import { plural } from '../../render/format.ts';
+import { progressLine } from '../../render/progress-line.ts';
 
 /** Returns null if nothing remains. */
 function remainingWork(view: ClusterView, id: string): string | null {

@@ -1,13 +1,13 @@
 /** `quorate recover`: previews the recovery from a lost majority, and performs it once confirmed. */
 import type { Argv } from 'yargs';
-import type { ClusterView, QuorateClient, RecoveryView } from '../../../client/index.js';
-import { connectionOptions } from '../../args/connection.js';
-import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
-import { ask } from '../../common/confirm.js';
-import { CliError, UsageError, withHints } from '../../common/errors.js';
-import { print } from '../../common/output.js';
-import { renderRecovery } from '../../render/recovery.js';
-import { withClient } from '../with-client.js';
+import type { ClusterView, QuorateClient, RecoveryView } from '../../../client/index.ts';
+import { connectionOptions } from '../../args/connection.ts';
+import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.ts';
+import { ask } from '../../common/confirm.ts';
+import { CliError, UsageError, withHints } from '../../common/errors.ts';
+import { print } from '../../common/output.ts';
+import { renderRecovery } from '../../render/recovery.ts';
+import { withClient } from '../with-client.ts';
 
 /** The longest that a node accepts. */
 const TIMEOUT_MS = 60_000;

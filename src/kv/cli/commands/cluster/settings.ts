@@ -1,14 +1,14 @@
 /** `quorate settings`: shows or changes cluster-wide settings. */
 import type { Argv } from 'yargs';
-import { escapeControls } from '../../../api/text/terminal.js';
-import type { SettingsOptions, SettingsView } from '../../../client/index.js';
-import type { GlobalOptions } from '../../args/options.js';
-import { parseByteSize, parseDuration } from '../../args/values.js';
-import { UsageError } from '../../common/errors.js';
-import { type Colors, print } from '../../common/output.js';
-import { byteText } from '../../render/format.js';
-import { renderTable } from '../../render/table.js';
-import { withClient } from '../with-client.js';
+import { escapeControls } from '../../../api/text/terminal.ts';
+import type { SettingsOptions, SettingsView } from '../../../client/index.ts';
+import type { GlobalOptions } from '../../args/options.ts';
+import { parseByteSize, parseDuration } from '../../args/values.ts';
+import { UsageError } from '../../common/errors.ts';
+import { type Colors, print } from '../../common/output.ts';
+import { byteText } from '../../render/format.ts';
+import { renderTable } from '../../render/table.ts';
+import { withClient } from '../with-client.ts';
 
 const REBUILD_AFTER = 'rebuild-after';
 const AUTO_REPLACE = 'auto-replace';

@@ -1,17 +1,17 @@
 /** `quorate shards members` and `quorate shards transfer-leader`. */
 import type { Argv } from 'yargs';
-import type { MembersView, QuorateClient } from '../../../client/index.js';
-import { booleanOption, type GlobalOptions, valueOption, WAIT_OPTION, YES_OPTION } from '../../args/options.js';
-import { parseNameLists } from '../../args/values.js';
-import { confirmChange } from '../../common/confirm.js';
-import { CliError, UsageError, withHints } from '../../common/errors.js';
-import { type Colors, print, warn } from '../../common/output.js';
-import { poll } from '../../common/poll.js';
-import { transfersIn, transferText, twoReplicaWarning } from '../../render/cluster.js';
-import { byteText, countText } from '../../render/format.js';
-import { progressLine } from '../../render/progress-line.js';
-import { renderTable } from '../../render/table.js';
-import { withClient } from '../with-client.js';
+import type { MembersView, QuorateClient } from '../../../client/index.ts';
+import { booleanOption, type GlobalOptions, valueOption, WAIT_OPTION, YES_OPTION } from '../../args/options.ts';
+import { parseNameLists } from '../../args/values.ts';
+import { confirmChange } from '../../common/confirm.ts';
+import { CliError, UsageError, withHints } from '../../common/errors.ts';
+import { type Colors, print, warn } from '../../common/output.ts';
+import { poll } from '../../common/poll.ts';
+import { transfersIn, transferText, twoReplicaWarning } from '../../render/cluster.ts';
+import { byteText, countText } from '../../render/format.ts';
+import { progressLine } from '../../render/progress-line.ts';
+import { renderTable } from '../../render/table.ts';
+import { withClient } from '../with-client.ts';
 
 interface Change {
   readonly add: readonly string[];

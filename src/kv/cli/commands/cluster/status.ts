@@ -6,18 +6,18 @@ import {
   hasHealthyMembers,
   missingReplicaLines,
   toleranceText,
-} from '../../../api/telemetry/cluster-status.js';
-import type { ClusterView, HotView, QuorateClient } from '../../../client/index.js';
-import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
-import { parseInteger } from '../../args/values.js';
-import { CliError, UsageError, withHints } from '../../common/errors.js';
-import { type Colors, print, printAndFail } from '../../common/output.js';
-import { transferText } from '../../render/cluster.js';
-import { byteText, countText, durationText, hasWeights, plural } from '../../render/format.js';
-import { renderHot } from '../../render/hot.js';
-import { numeric, renderTable } from '../../render/table.js';
-import { withClient } from '../with-client.js';
-import { loadNodeStatus, type NodeStatus, renderNodeStatus } from './node-status.js';
+} from '../../../api/telemetry/cluster-status.ts';
+import type { ClusterView, HotView, QuorateClient } from '../../../client/index.ts';
+import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.ts';
+import { parseInteger } from '../../args/values.ts';
+import { CliError, UsageError, withHints } from '../../common/errors.ts';
+import { type Colors, print, printAndFail } from '../../common/output.ts';
+import { transferText } from '../../render/cluster.ts';
+import { byteText, countText, durationText, hasWeights, plural } from '../../render/format.ts';
+import { renderHot } from '../../render/hot.ts';
+import { numeric, renderTable } from '../../render/table.ts';
+import { withClient } from '../with-client.ts';
+import { loadNodeStatus, type NodeStatus, renderNodeStatus } from './node-status.ts';
 
 type Shard = ClusterView['shards'][number];
 

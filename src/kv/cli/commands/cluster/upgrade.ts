@@ -1,14 +1,14 @@
 /** `quorate upgrade`: shows or finalizes a rolling upgrade. */
 
 import type { Argv } from 'yargs';
-import type { QuorateClient, UpgradeView } from '../../../client/index.js';
-import type { GlobalOptions } from '../../args/options.js';
-import { withHints } from '../../common/errors.js';
-import { type Colors, info, print } from '../../common/output.js';
-import { poll } from '../../common/poll.js';
-import { countText } from '../../render/format.js';
-import { renderTable } from '../../render/table.js';
-import { withClient } from '../with-client.js';
+import type { QuorateClient, UpgradeView } from '../../../client/index.ts';
+import type { GlobalOptions } from '../../args/options.ts';
+import { withHints } from '../../common/errors.ts';
+import { type Colors, info, print } from '../../common/output.ts';
+import { poll } from '../../common/poll.ts';
+import { countText } from '../../render/format.ts';
+import { renderTable } from '../../render/table.ts';
+import { withClient } from '../with-client.ts';
 
 async function render(colors: Colors, view: UpgradeView): Promise<string> {
   const columns = ['NODE', 'SUPPORTS', 'PLEDGED'];

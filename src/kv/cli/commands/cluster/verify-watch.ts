@@ -1,10 +1,10 @@
 /** `quorate verify --watch`: a progress bar on a terminal, otherwise one line per state change. */
-import type { QuorateClient, VerifyShardView, VerifyView } from '../../../client/index.js';
-import { CliError } from '../../common/errors.js';
-import { info } from '../../common/output.js';
-import { poll } from '../../common/poll.js';
-import { byteText, durationText } from '../../render/format.js';
-import { progressLine } from '../../render/progress-line.js';
+import type { QuorateClient, VerifyShardView, VerifyView } from '../../../client/index.ts';
+import { CliError } from '../../common/errors.ts';
+import { info } from '../../common/output.ts';
+import { poll } from '../../common/poll.ts';
+import { byteText, durationText } from '../../render/format.ts';
+import { progressLine } from '../../render/progress-line.ts';
 
 const PERCENT = 100;
 

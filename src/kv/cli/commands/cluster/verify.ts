@@ -1,16 +1,16 @@
 /** `quorate verify`: starts, inspects and cancels consistency checks. */
 
 import type { Argv } from 'yargs';
-import type { QuorateClient, VerifyRunsView, VerifyView } from '../../../client/index.js';
-import { type GlobalOptions, localOptions, valueOption, WATCH_OPTION } from '../../args/options.js';
-import { parseDuration, parseInteger, parseNameLists } from '../../args/values.js';
-import { CliError, withHints } from '../../common/errors.js';
-import { type Colors, info, print, printAndFail, warn } from '../../common/output.js';
-import { renderTable } from '../../render/table.js';
-import { renderVerification, verifyFailure, verifyHeadline } from '../../render/verification.js';
-import { withClient } from '../with-client.js';
-import { waitUntilRebuilt } from './rebuild-progress.js';
-import { watchVerification } from './verify-watch.js';
+import type { QuorateClient, VerifyRunsView, VerifyView } from '../../../client/index.ts';
+import { type GlobalOptions, localOptions, valueOption, WATCH_OPTION } from '../../args/options.ts';
+import { parseDuration, parseInteger, parseNameLists } from '../../args/values.ts';
+import { CliError, withHints } from '../../common/errors.ts';
+import { type Colors, info, print, printAndFail, warn } from '../../common/output.ts';
+import { renderTable } from '../../render/table.ts';
+import { renderVerification, verifyFailure, verifyHeadline } from '../../render/verification.ts';
+import { withClient } from '../with-client.ts';
+import { waitUntilRebuilt } from './rebuild-progress.ts';
+import { watchVerification } from './verify-watch.ts';
 
 const MAX_MIB_PER_S = 1_024;
 

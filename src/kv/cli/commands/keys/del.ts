@@ -1,13 +1,13 @@
 /** `quorate del`: deletes a key, or all keys of a range. */
 import type { Argv } from 'yargs';
-import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption, YES_OPTION } from '../../args/options.js';
-import { parseKey, parseRevision } from '../../args/values.js';
-import { confirmChange } from '../../common/confirm.js';
-import { CliError, UsageError, WRITE_HINTS, withHints } from '../../common/errors.js';
-import { print } from '../../common/output.js';
-import { keyFields, plural, printable, scopeText } from '../../render/format.js';
-import { withKeyProgress } from '../../render/progress-line.js';
-import { withClient } from '../with-client.js';
+import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption, YES_OPTION } from '../../args/options.ts';
+import { parseKey, parseRevision } from '../../args/values.ts';
+import { confirmChange } from '../../common/confirm.ts';
+import { CliError, UsageError, WRITE_HINTS, withHints } from '../../common/errors.ts';
+import { print } from '../../common/output.ts';
+import { keyFields, plural, printable, scopeText } from '../../render/format.ts';
+import { withKeyProgress } from '../../render/progress-line.ts';
+import { withClient } from '../with-client.ts';
 
 const PARTIAL = 'some keys may be gone; run the command again';
 const RANGE_HINTS = { no_leader: PARTIAL, slot_moving: PARTIAL, overloaded: PARTIAL, outcome_unknown: PARTIAL };

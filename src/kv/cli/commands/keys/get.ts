@@ -1,13 +1,13 @@
 /** `quorate get`: prints a value, byte for byte unless to a terminal, or with its metadata as JSON or YAML. */
 import { isUtf8 } from 'node:buffer';
 import type { Argv } from 'yargs';
-import { escapeControls } from '../../../api/text/terminal.js';
-import { ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
-import { parseDuration, parseKey } from '../../args/values.js';
-import { CliError } from '../../common/errors.js';
-import { print, write } from '../../common/output.js';
-import { itemFields, printable } from '../../render/format.js';
-import { withClient } from '../with-client.js';
+import { escapeControls } from '../../../api/text/terminal.ts';
+import { ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.ts';
+import { parseDuration, parseKey } from '../../args/values.ts';
+import { CliError } from '../../common/errors.ts';
+import { print, write } from '../../common/output.ts';
+import { itemFields, printable } from '../../render/format.ts';
+import { withClient } from '../with-client.ts';
 
 /** Keeps the lines of a text, and ends with a newline so that the shell's prompt gets its own line. */
 function terminalText(value: Buffer): string {

@@ -1,12 +1,12 @@
 /** `quorate incr`: adds to a counter and prints its new value. */
 import type { Argv } from 'yargs';
-import { EXPIRES_AT_OPTION, parseExpiry } from '../../args/expiry.js';
-import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.js';
-import { parseKey } from '../../args/values.js';
-import { UsageError, WRITE_HINTS, withHints } from '../../common/errors.js';
-import { print } from '../../common/output.js';
-import { keyFields } from '../../render/format.js';
-import { withClient } from '../with-client.js';
+import { EXPIRES_AT_OPTION, parseExpiry } from '../../args/expiry.ts';
+import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.ts';
+import { parseKey } from '../../args/values.ts';
+import { UsageError, WRITE_HINTS, withHints } from '../../common/errors.ts';
+import { print } from '../../common/output.ts';
+import { keyFields } from '../../render/format.ts';
+import { withClient } from '../with-client.ts';
 
 function parseAmount(name: string, text: string): bigint {
   if (!/^-?[0-9]+$/.test(text)) throw new UsageError(`${name}: must be an integer, not ${JSON.stringify(text)}`);

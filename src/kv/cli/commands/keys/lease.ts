@@ -1,18 +1,18 @@
 /** `quorate lease`: creates, renews, shows, lists and revokes leases. */
 import { once } from 'node:events';
 import type { Argv } from 'yargs';
-import type { LeaseListView } from '../../../api/index.js';
-import { formatDuration } from '../../../api/text/duration.js';
-import type { LeaseGrant, QuorateClient } from '../../../client/index.js';
-import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.js';
-import { parseDuration } from '../../args/values.js';
-import { confirmChange } from '../../common/confirm.js';
-import { CliError } from '../../common/errors.js';
-import { info, print } from '../../common/output.js';
-import { waitForSignal } from '../../common/stop-signals.js';
-import { durationText, keyFields, plural, printable } from '../../render/format.js';
-import { renderTable } from '../../render/table.js';
-import { withClient } from '../with-client.js';
+import type { LeaseListView } from '../../../api/index.ts';
+import { formatDuration } from '../../../api/text/duration.ts';
+import type { LeaseGrant, QuorateClient } from '../../../client/index.ts';
+import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.ts';
+import { parseDuration } from '../../args/values.ts';
+import { confirmChange } from '../../common/confirm.ts';
+import { CliError } from '../../common/errors.ts';
+import { info, print } from '../../common/output.ts';
+import { waitForSignal } from '../../common/stop-signals.ts';
+import { durationText, keyFields, plural, printable } from '../../render/format.ts';
+import { renderTable } from '../../render/table.ts';
+import { withClient } from '../with-client.ts';
 
 const withId = (command: Argv<GlobalOptions>) =>
   command.positional('id', { type: 'string', demandOption: true, describe: "The id that 'lease grant' printed" });

@@ -1,13 +1,13 @@
 /** `quorate list`: lists or counts keys by prefix or range. */
 import type { Argv } from 'yargs';
-import type { ListedKey, ListOptions } from '../../../client/index.js';
-import { booleanOption, ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
-import { parseInteger, parseKey } from '../../args/values.js';
-import { colorsFor, print, write } from '../../common/output.js';
-import { byteText, durationText, itemFields, printable, shorten } from '../../render/format.js';
-import { withKeyProgress } from '../../render/progress-line.js';
-import { numeric, renderTable } from '../../render/table.js';
-import { withClient } from '../with-client.js';
+import type { ListedKey, ListOptions } from '../../../client/index.ts';
+import { booleanOption, ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.ts';
+import { parseInteger, parseKey } from '../../args/values.ts';
+import { colorsFor, print, write } from '../../common/output.ts';
+import { byteText, durationText, itemFields, printable, shorten } from '../../render/format.ts';
+import { withKeyProgress } from '../../render/progress-line.ts';
+import { numeric, renderTable } from '../../render/table.ts';
+import { withClient } from '../with-client.ts';
 
 const PAGE_SIZE = 1_000;
 const VALUE_WIDTH = 60;

@@ -1,10 +1,10 @@
 /** `quorate locate`: shows the slot, shard and nodes of a key. */
 import type { Argv } from 'yargs';
-import { ENC_OPTION, type GlobalOptions } from '../../args/options.js';
-import { parseKey } from '../../args/values.js';
-import { print } from '../../common/output.js';
-import { keyFields, printable } from '../../render/format.js';
-import { withClient } from '../with-client.js';
+import { ENC_OPTION, type GlobalOptions } from '../../args/options.ts';
+import { parseKey } from '../../args/values.ts';
+import { print } from '../../common/output.ts';
+import { keyFields, printable } from '../../render/format.ts';
+import { withClient } from '../with-client.ts';
 
 export const locateCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(

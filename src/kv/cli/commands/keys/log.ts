@@ -1,8 +1,8 @@
 /** `quorate log`: appends to, reads and trims a log. */
 import type { Argv } from 'yargs';
-import { parseInt64 } from '../../../api/data/counter.js';
-import type { LogEntry, LogTruncated, QuorateError } from '../../../client/index.js';
-import { EXPIRES_AT_OPTION, parseExpiry } from '../../args/expiry.js';
+import { parseInt64 } from '../../../api/data/counter.ts';
+import type { LogEntry, LogTruncated, QuorateError } from '../../../client/index.ts';
+import { EXPIRES_AT_OPTION, parseExpiry } from '../../args/expiry.ts';
 import {
   booleanOption,
   ENC_OPTION,
@@ -10,15 +10,15 @@ import {
   IDEMPOTENCY_KEY_OPTION,
   valueOption,
   YES_OPTION,
-} from '../../args/options.js';
-import { parseInteger, parseKey } from '../../args/values.js';
-import { confirmChange } from '../../common/confirm.js';
-import { CliError, UsageError, withHints } from '../../common/errors.js';
-import { info, type OutputFormat, print, printStreamed } from '../../common/output.js';
-import { itemFields, keyFields, plural, printable } from '../../render/format.js';
-import { withKeyProgress } from '../../render/progress-line.js';
-import { withClient } from '../with-client.js';
-import { readValue } from './put.js';
+} from '../../args/options.ts';
+import { parseInteger, parseKey } from '../../args/values.ts';
+import { confirmChange } from '../../common/confirm.ts';
+import { CliError, UsageError, withHints } from '../../common/errors.ts';
+import { info, type OutputFormat, print, printStreamed } from '../../common/output.ts';
+import { itemFields, keyFields, plural, printable } from '../../render/format.ts';
+import { withKeyProgress } from '../../render/progress-line.ts';
+import { withClient } from '../with-client.ts';
+import { readValue } from './put.ts';
 
 const APPEND_HINTS = { conflict: 'nothing was appended' };
 const PARTIAL = 'some entries may be gone; run the command again';

@@ -1,13 +1,13 @@
 /** `quorate put`: writes a key. */
 import { buffer } from 'node:stream/consumers';
 import type { Argv } from 'yargs';
-import { EXPIRES_AT_OPTION, parseExpiry } from '../../args/expiry.js';
-import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.js';
-import { parseKey, parseRevision } from '../../args/values.js';
-import { UsageError, WRITE_HINTS, withHints } from '../../common/errors.js';
-import { info, print } from '../../common/output.js';
-import { keyFields, printable } from '../../render/format.js';
-import { withClient } from '../with-client.js';
+import { EXPIRES_AT_OPTION, parseExpiry } from '../../args/expiry.ts';
+import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.ts';
+import { parseKey, parseRevision } from '../../args/values.ts';
+import { UsageError, WRITE_HINTS, withHints } from '../../common/errors.ts';
+import { info, print } from '../../common/output.ts';
+import { keyFields, printable } from '../../render/format.ts';
+import { withClient } from '../with-client.ts';
 
 /** Returns the argument, or reads stdin if there is none. */
 export async function readValue(argument: string | undefined): Promise<Buffer> {

@@ -1,12 +1,12 @@
 /** `quorate touch`: sets or removes the expiry, and keeps the value. */
 import type { Argv } from 'yargs';
-import { EXPIRES_AT_OPTION, parseExpiry } from '../../args/expiry.js';
-import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.js';
-import { parseKey, parseRevision } from '../../args/values.js';
-import { CliError, UsageError, WRITE_HINTS, withHints } from '../../common/errors.js';
-import { print } from '../../common/output.js';
-import { keyFields, printable } from '../../render/format.js';
-import { withClient } from '../with-client.js';
+import { EXPIRES_AT_OPTION, parseExpiry } from '../../args/expiry.ts';
+import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.ts';
+import { parseKey, parseRevision } from '../../args/values.ts';
+import { CliError, UsageError, WRITE_HINTS, withHints } from '../../common/errors.ts';
+import { print } from '../../common/output.ts';
+import { keyFields, printable } from '../../render/format.ts';
+import { withClient } from '../with-client.ts';
 
 export const touchCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(

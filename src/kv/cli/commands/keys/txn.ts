@@ -2,15 +2,15 @@
 import { createReadStream } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
 import type { Argv } from 'yargs';
-import { parseJsonText } from '../../../api/text/json.js';
-import { decodeUtf8 } from '../../../api/text/utf8.js';
-import type { TxnJson, TxnResultJson } from '../../../client/index.js';
-import { type GlobalOptions, IDEMPOTENCY_KEY_OPTION } from '../../args/options.js';
-import { CliError, UsageError, WRITE_HINTS, withHints } from '../../common/errors.js';
-import { type Colors, print, printAndFail } from '../../common/output.js';
-import { printable } from '../../render/format.js';
-import { renderTable } from '../../render/table.js';
-import { withClient } from '../with-client.js';
+import { parseJsonText } from '../../../api/text/json.ts';
+import { decodeUtf8 } from '../../../api/text/utf8.ts';
+import type { TxnJson, TxnResultJson } from '../../../client/index.ts';
+import { type GlobalOptions, IDEMPOTENCY_KEY_OPTION } from '../../args/options.ts';
+import { CliError, UsageError, WRITE_HINTS, withHints } from '../../common/errors.ts';
+import { type Colors, print, printAndFail } from '../../common/output.ts';
+import { printable } from '../../render/format.ts';
+import { renderTable } from '../../render/table.ts';
+import { withClient } from '../with-client.ts';
 
 const COLUMNS = ['OP', 'KEY', 'STATUS', 'REVISION', 'VALUE'];
 

@@ -1,11 +1,11 @@
 /** `quorate watch`: prints changes until it is interrupted. */
 import type { Argv } from 'yargs';
-import type { WatchEvent } from '../../../client/index.js';
-import { booleanOption, ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
-import { parseInteger, parseKey } from '../../args/values.js';
-import { type Colors, info, type OutputFormat, printStreamed } from '../../common/output.js';
-import { itemFields, keyFields, printable } from '../../render/format.js';
-import { withClient } from '../with-client.js';
+import type { WatchEvent } from '../../../client/index.ts';
+import { booleanOption, ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.ts';
+import { parseInteger, parseKey } from '../../args/values.ts';
+import { type Colors, info, type OutputFormat, printStreamed } from '../../common/output.ts';
+import { itemFields, keyFields, printable } from '../../render/format.ts';
+import { withClient } from '../with-client.ts';
 
 function fieldsOf(event: WatchEvent): object {
   if (event.type === 'put') return { ...itemFields(event), ...(event.value === null && { value_omitted: true }) };

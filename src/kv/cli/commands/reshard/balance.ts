@@ -1,14 +1,14 @@
 /** `quorate balance`: moves slots off overloaded shards, or configures automatic balancing. */
 
 import type { Argv } from 'yargs';
-import { MAX_HOLD_S } from '../../../api/limits/cluster-limits.js';
+import { MAX_HOLD_S } from '../../../api/limits/cluster-limits.ts';
 import type {
   BalanceOptions,
   BalanceSettingsView,
   BalanceView,
   PlanView,
   QuorateClient,
-} from '../../../client/index.js';
+} from '../../../client/index.ts';
 import {
   booleanOption,
   type GlobalOptions,
@@ -17,14 +17,14 @@ import {
   valueOption,
   WATCH_OPTION,
   YES_OPTION,
-} from '../../args/options.js';
-import { parseDuration, parseInteger } from '../../args/values.js';
-import { CliError, UsageError } from '../../common/errors.js';
-import { type Colors, print } from '../../common/output.js';
-import { byteText, durationText, percentText } from '../../render/format.js';
-import { numeric, renderTable } from '../../render/table.js';
-import { withClient } from '../with-client.js';
-import { type PlanStep, runPlan } from './run-plan.js';
+} from '../../args/options.ts';
+import { parseDuration, parseInteger } from '../../args/values.ts';
+import { CliError, UsageError } from '../../common/errors.ts';
+import { type Colors, print } from '../../common/output.ts';
+import { byteText, durationText, percentText } from '../../render/format.ts';
+import { numeric, renderTable } from '../../render/table.ts';
+import { withClient } from '../with-client.ts';
+import { type PlanStep, runPlan } from './run-plan.ts';
 
 const COLUMNS = ['SHARD', numeric('REQ/S'), numeric('LOAD'), numeric('BYTES'), numeric('STORED'), numeric('FAIR')];
 

@@ -1,14 +1,14 @@
 /** `quorate reshard cleanup`: shows or awaits the reclamation of the space that moved slots have left behind. */
 import type { Argv } from 'yargs';
-import type { PlanView, QuorateClient } from '../../../client/index.js';
-import { type GlobalOptions, WATCH_OPTION } from '../../args/options.js';
-import { CliError } from '../../common/errors.js';
-import { info, print } from '../../common/output.js';
-import { poll } from '../../common/poll.js';
-import { cleanupSummary, renderCleanup } from '../../render/cleanup.js';
-import { isFinished, planStateText } from '../../render/plan-status.js';
-import { withClient } from '../with-client.js';
-import { latestPlan } from './run-plan.js';
+import type { PlanView, QuorateClient } from '../../../client/index.ts';
+import { type GlobalOptions, WATCH_OPTION } from '../../args/options.ts';
+import { CliError } from '../../common/errors.ts';
+import { info, print } from '../../common/output.ts';
+import { poll } from '../../common/poll.ts';
+import { cleanupSummary, renderCleanup } from '../../render/cleanup.ts';
+import { isFinished, planStateText } from '../../render/plan-status.ts';
+import { withClient } from '../with-client.ts';
+import { latestPlan } from './run-plan.ts';
 
 export const cleanup = (yargs: Argv<GlobalOptions>) =>
   yargs.command(

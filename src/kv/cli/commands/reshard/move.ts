@@ -8,9 +8,9 @@ import {
   valueOption,
   WATCH_OPTION,
   YES_OPTION,
-} from '../../args/options.js';
-import { withClient } from '../with-client.js';
-import { runPlan } from './run-plan.js';
+} from '../../args/options.ts';
+import { withClient } from '../with-client.ts';
+import { runPlan } from './run-plan.ts';
 
 export const moveCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(

@@ -1,16 +1,16 @@
 /** Subcommands of `quorate reshard` that inspect or control an existing plan. */
 import type { Argv } from 'yargs';
-import type { PlanAction } from '../../../client/index.js';
-import { type GlobalOptions, localOptions, WATCH_OPTION } from '../../args/options.js';
-import { CliError } from '../../common/errors.js';
-import { colorsFor, print, printAndFail, write } from '../../common/output.js';
-import { impactLines } from '../../render/plan-impact.js';
-import { planHeadline, renderCancellation, renderReceipts, renderStatus } from '../../render/plan-status.js';
-import { withClient } from '../with-client.js';
-import { cleanup } from './cleanup.js';
-import { latestPlan, NO_PLAN, PLAN_ID, planFailure, watchPlan } from './run-plan.js';
-import { speed } from './speed.js';
-import { undo } from './undo.js';
+import type { PlanAction } from '../../../client/index.ts';
+import { type GlobalOptions, localOptions, WATCH_OPTION } from '../../args/options.ts';
+import { CliError } from '../../common/errors.ts';
+import { colorsFor, print, printAndFail, write } from '../../common/output.ts';
+import { impactLines } from '../../render/plan-impact.ts';
+import { planHeadline, renderCancellation, renderReceipts, renderStatus } from '../../render/plan-status.ts';
+import { withClient } from '../with-client.ts';
+import { cleanup } from './cleanup.ts';
+import { latestPlan, NO_PLAN, PLAN_ID, planFailure, watchPlan } from './run-plan.ts';
+import { speed } from './speed.ts';
+import { undo } from './undo.ts';
 
 const status = (yargs: Argv<GlobalOptions>) =>
   yargs.command(

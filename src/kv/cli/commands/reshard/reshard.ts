@@ -1,14 +1,14 @@
 /** `quorate reshard`: changes the number of shards or replicas. */
 
 import type { Argv } from 'yargs';
-import { MAX_CLUSTER_REPLICAS, MAX_CLUSTER_SHARDS, SHARE_BY } from '../../../api/limits/cluster-limits.js';
-import { type GlobalOptions, localOptions, parsePlanLimits, valueOption } from '../../args/options.js';
-import { parseInteger, parseNameLists, parseWeights } from '../../args/values.js';
-import { UsageError } from '../../common/errors.js';
-import { warn } from '../../common/output.js';
-import { withClient } from '../with-client.js';
-import { PLAN_COMMANDS } from './plan-commands.js';
-import { RUN_OPTIONS, runPlan } from './run-plan.js';
+import { MAX_CLUSTER_REPLICAS, MAX_CLUSTER_SHARDS, SHARE_BY } from '../../../api/limits/cluster-limits.ts';
+import { type GlobalOptions, localOptions, parsePlanLimits, valueOption } from '../../args/options.ts';
+import { parseInteger, parseNameLists, parseWeights } from '../../args/values.ts';
+import { UsageError } from '../../common/errors.ts';
+import { warn } from '../../common/output.ts';
+import { withClient } from '../with-client.ts';
+import { PLAN_COMMANDS } from './plan-commands.ts';
+import { RUN_OPTIONS, runPlan } from './run-plan.ts';
 
 interface DistributionFlags {
   readonly by: (typeof SHARE_BY)[number] | undefined;

@@ -1,14 +1,14 @@
 /** The steps shared by `reshard`, `undo`, `move` and `balance`: preview a plan, confirm it, start it and optionally watch it. */
-import { RESHARD_METHODS } from '../../../api/limits/cluster-limits.js';
-import type { PlanView, QuorateClient } from '../../../client/index.js';
-import { booleanOption, PLAN_LIMIT_OPTIONS, WATCH_OPTION, YES_OPTION } from '../../args/options.js';
-import { confirmChange } from '../../common/confirm.js';
-import { CliError, ExitCode } from '../../common/errors.js';
-import { colorsFor, info, type OutputFormat, print, printAndFail, warn, write } from '../../common/output.js';
-import { poll } from '../../common/poll.js';
-import { amountsText, renderPlan } from '../../render/plan-preview.js';
-import { planBars, planLog } from '../../render/plan-progress.js';
-import { isFinished, planHeadline, planStateText, renderStatus } from '../../render/plan-status.js';
+import { RESHARD_METHODS } from '../../../api/limits/cluster-limits.ts';
+import type { PlanView, QuorateClient } from '../../../client/index.ts';
+import { booleanOption, PLAN_LIMIT_OPTIONS, WATCH_OPTION, YES_OPTION } from '../../args/options.ts';
+import { confirmChange } from '../../common/confirm.ts';
+import { CliError, ExitCode } from '../../common/errors.ts';
+import { colorsFor, info, type OutputFormat, print, printAndFail, warn, write } from '../../common/output.ts';
+import { poll } from '../../common/poll.ts';
+import { amountsText, renderPlan } from '../../render/plan-preview.ts';
+import { planBars, planLog } from '../../render/plan-progress.ts';
+import { isFinished, planHeadline, planStateText, renderStatus } from '../../render/plan-status.ts';
 
 export const NO_PLAN = 'no plan found: this cluster has not been resharded yet';
 

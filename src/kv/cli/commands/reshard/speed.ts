@@ -1,12 +1,12 @@
 /** `quorate reshard speed`: changes the limits of a plan that has started. */
 import type { Argv } from 'yargs';
-import { type GlobalOptions, parsePlanLimits, valueOption } from '../../args/options.js';
-import { UsageError } from '../../common/errors.js';
-import { print, warn } from '../../common/output.js';
-import { speedText } from '../../render/plan-preview.js';
-import { isFinished, planHeadline } from '../../render/plan-status.js';
-import { withClient } from '../with-client.js';
-import { latestPlan, PLAN_ID } from './run-plan.js';
+import { type GlobalOptions, parsePlanLimits, valueOption } from '../../args/options.ts';
+import { UsageError } from '../../common/errors.ts';
+import { print, warn } from '../../common/output.ts';
+import { speedText } from '../../render/plan-preview.ts';
+import { isFinished, planHeadline } from '../../render/plan-status.ts';
+import { withClient } from '../with-client.ts';
+import { latestPlan, PLAN_ID } from './run-plan.ts';
 
 const OFF = 'off';
 

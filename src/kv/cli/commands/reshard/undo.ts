@@ -1,11 +1,11 @@
 /** `quorate reshard undo`: starts a plan that restores the layout from before an earlier plan. */
 import type { Argv } from 'yargs';
-import { defaultUndo } from '../../../api/admin/default-undo.js';
-import { type GlobalOptions, parsePlanLimits } from '../../args/options.js';
-import { warn } from '../../common/output.js';
-import { amountsText } from '../../render/plan-preview.js';
-import { withClient } from '../with-client.js';
-import { latestPlan, PLAN_ID, type PlanStep, RUN_OPTIONS, runPlan } from './run-plan.js';
+import { defaultUndo } from '../../../api/admin/default-undo.ts';
+import { type GlobalOptions, parsePlanLimits } from '../../args/options.ts';
+import { warn } from '../../common/output.ts';
+import { amountsText } from '../../render/plan-preview.ts';
+import { withClient } from '../with-client.ts';
+import { latestPlan, PLAN_ID, type PlanStep, RUN_OPTIONS, runPlan } from './run-plan.ts';
 
 export const undo = (yargs: Argv<GlobalOptions>) =>
   yargs.command(

@@ -1,17 +1,17 @@
 /** `quorate export`: writes keys to stdout as JSON lines. */
 
 import type { Argv } from 'yargs';
-import { isMirrorKey } from '../../../api/data/mirror-keys.js';
-import { MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.js';
-import type { ListedKey, QuorateClient } from '../../../client/index.js';
-import { readClockOffset } from '../../../tools/cluster-time.js';
-import { LateEntries } from '../../../tools/log-counters.js';
-import { booleanOption, ENC_OPTION, type GlobalOptions } from '../../args/options.js';
-import { parseKey } from '../../args/values.js';
-import { warn, write } from '../../common/output.js';
-import { itemFields, plural } from '../../render/format.js';
-import { withKeyProgress } from '../../render/progress-line.js';
-import { withClient } from '../with-client.js';
+import { isMirrorKey } from '../../../api/data/mirror-keys.ts';
+import { MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.ts';
+import type { ListedKey, QuorateClient } from '../../../client/index.ts';
+import { readClockOffset } from '../../../tools/cluster-time.ts';
+import { LateEntries } from '../../../tools/log-counters.ts';
+import { booleanOption, ENC_OPTION, type GlobalOptions } from '../../args/options.ts';
+import { parseKey } from '../../args/values.ts';
+import { warn, write } from '../../common/output.ts';
+import { itemFields, plural } from '../../render/format.ts';
+import { withKeyProgress } from '../../render/progress-line.ts';
+import { withClient } from '../with-client.ts';
 
 const PAGE_SIZE = 1_000;
 

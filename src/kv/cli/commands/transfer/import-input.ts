@@ -1,12 +1,12 @@
 /** Opens the file or pipe of an import, and checks it before anything is stored. */
 import { open, stat } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
-import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
-import type { DestinationLimits } from '../../../tools/destination-limits.js';
-import { type InputItem, readEtcd, readEtcdTtls, readJsonLines } from '../../../tools/import/import-formats.js';
-import { SkippedKeys } from '../../../tools/import/skipped-keys.js';
-import { reworded, UsageError } from '../../common/errors.js';
-import { SpooledList } from '../../common/long-lists.js';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.ts';
+import type { DestinationLimits } from '../../../tools/destination-limits.ts';
+import { type InputItem, readEtcd, readEtcdTtls, readJsonLines } from '../../../tools/import/import-formats.ts';
+import { SkippedKeys } from '../../../tools/import/skipped-keys.ts';
+import { reworded, UsageError } from '../../common/errors.ts';
+import { SpooledList } from '../../common/long-lists.ts';
 
 export interface InputFlags {
   readonly file: string | undefined;

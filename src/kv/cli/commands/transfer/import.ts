@@ -1,27 +1,27 @@
 /** `quorate import`: stores the keys of an export, of etcd or of a running Redis. */
 
 import type { Argv } from 'yargs';
-import { VALUE_BYTES_DEFAULT } from '../../../api/limits/cluster-limits.js';
-import type { QuorateClient } from '../../../client/index.js';
-import { readClusterTime } from '../../../tools/cluster-time.js';
-import { DestinationLimits } from '../../../tools/destination-limits.js';
-import { BulkWriter } from '../../../tools/import/bulk-writer.js';
-import { ExpiredItems } from '../../../tools/import/expired-items.js';
-import type { InputItem } from '../../../tools/import/import-formats.js';
-import type { RedisConnection, RedisSource } from '../../../tools/import/redis-connection.js';
-import type { Destination } from '../../../tools/import/redis-reader.js';
-import { SkippedKeys } from '../../../tools/import/skipped-keys.js';
-import { rewindingWrites } from '../../../tools/log-counters.js';
-import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.js';
-import { REDIS_SOURCE_OPTIONS, redisSource } from '../../args/redis-source.js';
-import { confirmChange } from '../../common/confirm.js';
-import { CliError, reworded, UsageError } from '../../common/errors.js';
-import { print, printAndFail, warn } from '../../common/output.js';
-import { plural } from '../../render/format.js';
-import { progressLine } from '../../render/progress-line.js';
-import { skippedReport } from '../../render/skipped.js';
-import { withClient } from '../with-client.js';
-import type { ImportInput, InputFlags } from './import-input.js';
+import { VALUE_BYTES_DEFAULT } from '../../../api/limits/cluster-limits.ts';
+import type { QuorateClient } from '../../../client/index.ts';
+import { readClusterTime } from '../../../tools/cluster-time.ts';
+import { DestinationLimits } from '../../../tools/destination-limits.ts';
+import { BulkWriter } from '../../../tools/import/bulk-writer.ts';
+import { ExpiredItems } from '../../../tools/import/expired-items.ts';
+import type { InputItem } from '../../../tools/import/import-formats.ts';
+import type { RedisConnection, RedisSource } from '../../../tools/import/redis-connection.ts';
+import type { Destination } from '../../../tools/import/redis-reader.ts';
+import { SkippedKeys } from '../../../tools/import/skipped-keys.ts';
+import { rewindingWrites } from '../../../tools/log-counters.ts';
+import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.ts';
+import { REDIS_SOURCE_OPTIONS, redisSource } from '../../args/redis-source.ts';
+import { confirmChange } from '../../common/confirm.ts';
+import { CliError, reworded, UsageError } from '../../common/errors.ts';
+import { print, printAndFail, warn } from '../../common/output.ts';
+import { plural } from '../../render/format.ts';
+import { progressLine } from '../../render/progress-line.ts';
+import { skippedReport } from '../../render/skipped.ts';
+import { withClient } from '../with-client.ts';
+import type { ImportInput, InputFlags } from './import-input.ts';
 
 interface ImportFlags extends GlobalOptions {
   readonly yes: boolean;
@@ -114,8 +114,8 @@ async function redisKeysText(connection: RedisConnection, { host, port, database
 }
 
 async function importRedis(flags: ImportFlags, source: RedisSource): Promise<void> {
-  const { RedisConnection } = await import('../../../tools/import/redis-connection.js');
-  const { RedisReader } = await import('../../../tools/import/redis-reader.js');
+  const { RedisConnection } = await import('../../../tools/import/redis-connection.ts');
+  const { RedisReader } = await import('../../../tools/import/redis-reader.ts');
   const connection = await RedisConnection.open(source);
   const copy = async (destination: Destination, consume: typeof count): Promise<void> => {
     const skipped = new SkippedKeys();
@@ -139,7 +139,7 @@ async function importRedis(flags: ImportFlags, source: RedisSource): Promise<voi
 }
 
 async function importFile(flags: ImportFlags & InputFlags): Promise<void> {
-  const input = await (await import('./import-input.js')).ImportInput.open(flags);
+  const input = await (await import('./import-input.ts')).ImportInput.open(flags);
   await importFrom(input, flags).finally(() => input.close());
 }
 

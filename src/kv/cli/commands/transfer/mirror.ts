@@ -1,8 +1,8 @@
 /** `quorate mirror`: replicates to another cluster, and manages the checkpoint there. */
 import type { Argv } from 'yargs';
-import { checkpointKey, isMirrorKey } from '../../../api/data/mirror-keys.js';
-import type { QuorateClient } from '../../../client/index.js';
-import { originOf } from '../../../tools/mirror/error-origin.js';
+import { checkpointKey, isMirrorKey } from '../../../api/data/mirror-keys.ts';
+import type { QuorateClient } from '../../../client/index.ts';
+import { originOf } from '../../../tools/mirror/error-origin.ts';
 import {
   booleanOption,
   ENC_OPTION,
@@ -10,14 +10,14 @@ import {
   localOptions,
   valueOption,
   YES_OPTION,
-} from '../../args/options.js';
-import { parseDuration, parseKey } from '../../args/values.js';
-import { confirmChange, describeCluster } from '../../common/confirm.js';
-import { CliError, reworded, UsageError } from '../../common/errors.js';
-import { print, printAndFail, warn } from '../../common/output.js';
-import { durationText, keyFields, plural, printable, scopeText } from '../../render/format.js';
-import { renderTable } from '../../render/table.js';
-import { withClient } from '../with-client.js';
+} from '../../args/options.ts';
+import { parseDuration, parseKey } from '../../args/values.ts';
+import { confirmChange, describeCluster } from '../../common/confirm.ts';
+import { CliError, reworded, UsageError } from '../../common/errors.ts';
+import { print, printAndFail, warn } from '../../common/output.ts';
+import { durationText, keyFields, plural, printable, scopeText } from '../../render/format.ts';
+import { renderTable } from '../../render/table.ts';
+import { withClient } from '../with-client.ts';
 
 const COLUMNS = ['PREFIX', 'STATE', 'COMPLETE UNTIL', 'LAG', 'CONSISTENT'];
 
@@ -32,7 +32,7 @@ interface MirrorArgs extends GlobalOptions {
   readonly enc: 'utf8' | 'b64url';
 }
 
-const checkpoints = () => import('../../../tools/mirror/checkpoint.js');
+const checkpoints = () => import('../../../tools/mirror/checkpoint.ts');
 
 /** Connection errors name the flags and variables of the source. */
 const aboutDestination = (line: string): string =>
@@ -135,7 +135,7 @@ const subcommands = (command: Argv<MirrorArgs>) =>
       (args) =>
         withDestination(args, async (destination, prefix) => {
           await confirmChange(destination, args.yes, () => promotionText(destination, prefix));
-          const { promote } = await import('../../../tools/mirror/destination.js');
+          const { promote } = await import('../../../tools/mirror/destination.ts');
           await promote(destination, prefix).catch((error: unknown) => {
             warn(UNFINISHED);
             throw error;
@@ -182,7 +182,7 @@ export const mirrorCommand = (yargs: Argv<GlobalOptions>) =>
       ).options(RUN_OPTIONS),
     async (args) => {
       const maxPauseMs = args.maxPause === undefined ? undefined : parseDuration('--max-pause', args.maxPause);
-      const { runMirror } = await import('./run-mirror.js');
+      const { runMirror } = await import('./run-mirror.ts');
       await withDestination(args, (destination, prefix) =>
         withClient(args, async (source) => {
           await confirmChange(destination, args.yes, () => replacementText(source, destination, prefix));

@@ -2,15 +2,15 @@
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
-import { parseAddress } from '../../../../raft/transport/address.js';
-import { abortable } from '../../../client/abort.js';
-import { systemClock } from '../../../client/system-ports.js';
-import { counter, gauge } from '../../../telemetry/metrics/metric.js';
-import { Mirror, type MirrorOptions } from '../../../tools/mirror/mirror.js';
-import { CliError, UsageError } from '../../common/errors.js';
-import { type OutputFormat, printStreamed, warn } from '../../common/output.js';
-import { waitForSignal } from '../../common/stop-signals.js';
-import { durationText, plural } from '../../render/format.js';
+import { parseAddress } from '../../../../raft/transport/address.ts';
+import { abortable } from '../../../client/abort.ts';
+import { systemClock } from '../../../client/system-ports.ts';
+import { counter, gauge } from '../../../telemetry/metrics/metric.ts';
+import { Mirror, type MirrorOptions } from '../../../tools/mirror/mirror.ts';
+import { CliError, UsageError } from '../../common/errors.ts';
+import { type OutputFormat, printStreamed, warn } from '../../common/output.ts';
+import { waitForSignal } from '../../common/stop-signals.ts';
+import { durationText, plural } from '../../render/format.ts';
 
 const POLL_MS = 200;
 const REPORT_MS = 5_000;
@@ -24,7 +24,7 @@ interface RunFlags {
 async function serveMetrics(mirror: Mirror, listen: string, signal: AbortSignal): Promise<void> {
   const address = parseAddress(listen);
   if (address === null) throw new UsageError(`--metrics-listen: must be HOST:PORT, not ${JSON.stringify(listen)}`);
-  const { startTelemetry } = await import('../../../telemetry/telemetry.js');
+  const { startTelemetry } = await import('../../../telemetry/telemetry.ts');
   const telemetry = startTelemetry('mirror', console);
   telemetry.register([
     gauge('quorate_mirror_lag_seconds', 'Upper bound on the age of the oldest change not yet mirrored', () => {

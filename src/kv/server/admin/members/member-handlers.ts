@@ -3,7 +3,7 @@
  * that the change is feasible and records it in the controller's log; the controller's leader carries it out.
  */
 
-import type { NodeId } from '../../../../raft/index.js';
+import type { NodeId } from '../../../../raft/index.ts';
 import {
   type ControllerCommand,
   groupLabel,
@@ -17,13 +17,13 @@ import {
   type ShardMap,
   ShardUnavailable,
   shardName,
-} from '../../../../shardctrl/index.js';
-import type { Handlers, LeaderView, MembersRequest, MembersView, memberRoutes, NodeView } from '../../../api/index.js';
-import { type Failure, fail, nodeLeft, ok, type Result } from '../../../api/result.js';
-import { noShard } from '../../../cluster/map/no-shard.js';
-import { replaceHint } from '../../../cluster/peers/readmission.js';
-import { Deadline } from '../../../cluster/rpc/deadline.js';
-import { delay, withTimeout } from '../../../cluster/rpc/waiting.js';
+} from '../../../../shardctrl/index.ts';
+import type { Handlers, LeaderView, MembersRequest, MembersView, memberRoutes, NodeView } from '../../../api/index.ts';
+import { type Failure, fail, nodeLeft, ok, type Result } from '../../../api/result.ts';
+import { noShard } from '../../../cluster/map/no-shard.ts';
+import { replaceHint } from '../../../cluster/peers/readmission.ts';
+import { Deadline } from '../../../cluster/rpc/deadline.ts';
+import { delay, withTimeout } from '../../../cluster/rpc/waiting.ts';
 import {
   type AdminContext,
   controllerTimeout,
@@ -31,9 +31,9 @@ import {
   propose,
   rejectedCommand,
   unconfirmed,
-} from '../admin-context.js';
-import { nodeView } from '../status/node-view.js';
-import { replaceNode } from './replace-node.js';
+} from '../admin-context.ts';
+import { nodeView } from '../status/node-view.ts';
+import { replaceNode } from './replace-node.ts';
 
 /** How long to search for a shard's leader before reporting `no_leader`. */
 const LEADER_TIMEOUT_MS = 2_000;

@@ -1,8 +1,8 @@
 /** Makes a node reject all client requests once it has been removed from the cluster. */
-import type { NodeId } from '../../../../raft/index.js';
-import type { AdminService, KvService } from '../../../api/index.js';
-import { fail, nodeLeft } from '../../../api/result.js';
-import { type AdminMiddleware, withMiddleware } from '../middleware.js';
+import type { NodeId } from '../../../../raft/index.ts';
+import type { AdminService, KvService } from '../../../api/index.ts';
+import { fail, nodeLeft } from '../../../api/result.ts';
+import { type AdminMiddleware, withMiddleware } from '../middleware.ts';
 
 interface Services {
   readonly kv: KvService;

@@ -1,12 +1,12 @@
 /** Handles the request to replace a node. It checks the preconditions; the controller's leader does the rest. */
-import type { NodeId } from '../../../../raft/index.js';
-import { checkReplaceable, isReplacing, type ShardMap } from '../../../../shardctrl/index.js';
-import type { ReplacementView } from '../../../api/index.js';
-import { type Failure, fail, ok, type Result } from '../../../api/result.js';
-import type { Deadline } from '../../../cluster/rpc/deadline.js';
-import { delay } from '../../../cluster/rpc/waiting.js';
-import { type AdminContext, controllerTimeout, noMap, propose, rejectedCommand } from '../admin-context.js';
-import { nodeView } from '../status/node-view.js';
+import type { NodeId } from '../../../../raft/index.ts';
+import { checkReplaceable, isReplacing, type ShardMap } from '../../../../shardctrl/index.ts';
+import type { ReplacementView } from '../../../api/index.ts';
+import { type Failure, fail, ok, type Result } from '../../../api/result.ts';
+import type { Deadline } from '../../../cluster/rpc/deadline.ts';
+import { delay } from '../../../cluster/rpc/waiting.ts';
+import { type AdminContext, controllerTimeout, noMap, propose, rejectedCommand } from '../admin-context.ts';
+import { nodeView } from '../status/node-view.ts';
 
 const POLL_MS = 100;
 /** Long enough for a heartbeat that was sent before the node stopped to arrive. */

@@ -1,8 +1,8 @@
 /** Prepares an automatic split with the same checks as an operator's reshard. */
-import { mapDuringReshard, type ReshardSpec, shortageWithout } from '../../../../shardctrl/index.js';
-import { Deadline } from '../../../cluster/rpc/deadline.js';
-import type { AdminContext } from '../admin-context.js';
-import { draftWithinCapacity, prepareReshard } from './dry-run.js';
+import { mapDuringReshard, type ReshardSpec, shortageWithout } from '../../../../shardctrl/index.ts';
+import { Deadline } from '../../../cluster/rpc/deadline.ts';
+import type { AdminContext } from '../admin-context.ts';
+import { draftWithinCapacity, prepareReshard } from './dry-run.ts';
 
 const TIMEOUT_MS = 5_000;
 

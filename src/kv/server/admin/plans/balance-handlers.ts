@@ -1,14 +1,14 @@
 /** Handles the routes that report load and rebalance overloaded shards. */
 
-import { type BalanceStatus, shardName } from '../../../../shardctrl/index.js';
-import type { balanceRoutes, Handlers, PlanView } from '../../../api/index.js';
-import { RATE_WINDOW_S } from '../../../api/limits/cluster-limits.js';
-import { fail, ok, type Result } from '../../../api/result.js';
-import { balanceView, describeBalance } from '../../../reshard/load/balance-view.js';
-import { hotReport } from '../../../reshard/load/hot-view.js';
-import { type AdminContext, controllerTimeout, downNodes, noMap, propose } from '../admin-context.js';
-import { dryRunBalance } from './dry-run.js';
-import { handlePlanRequest, type PlanCall } from './plan-request.js';
+import { type BalanceStatus, shardName } from '../../../../shardctrl/index.ts';
+import type { balanceRoutes, Handlers, PlanView } from '../../../api/index.ts';
+import { RATE_WINDOW_S } from '../../../api/limits/cluster-limits.ts';
+import { fail, ok, type Result } from '../../../api/result.ts';
+import { balanceView, describeBalance } from '../../../reshard/load/balance-view.ts';
+import { hotReport } from '../../../reshard/load/hot-view.ts';
+import { type AdminContext, controllerTimeout, downNodes, noMap, propose } from '../admin-context.ts';
+import { dryRunBalance } from './dry-run.ts';
+import { handlePlanRequest, type PlanCall } from './plan-request.ts';
 
 /** Nodes that take longer to report their load are left out. */
 const GATHER_MS = 1_000;

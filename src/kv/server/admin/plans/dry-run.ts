@@ -24,15 +24,15 @@ import {
   THROUGHPUT_DEFAULT,
   toleranceWarnings,
   undoObstacle,
-} from '../../../../shardctrl/index.js';
-import type { PlanView, UndoRequest } from '../../../api/index.js';
-import { type Failure, fail, ok, type Result } from '../../../api/result.js';
-import { noShard } from '../../../cluster/map/no-shard.js';
-import { Deadline } from '../../../cluster/rpc/deadline.js';
-import { type AdminContext, controllerTimeout, downNodes, latestMap, noPlan } from '../admin-context.js';
-import { draftView } from './plan-view.js';
-import { collectSlotStats } from './slot-stats-collector.js';
-import { findSplitSources, NO_SPLIT_SOURCES, type SplitSources } from './split-space.js';
+} from '../../../../shardctrl/index.ts';
+import type { PlanView, UndoRequest } from '../../../api/index.ts';
+import { type Failure, fail, ok, type Result } from '../../../api/result.ts';
+import { noShard } from '../../../cluster/map/no-shard.ts';
+import { Deadline } from '../../../cluster/rpc/deadline.ts';
+import { type AdminContext, controllerTimeout, downNodes, latestMap, noPlan } from '../admin-context.ts';
+import { draftView } from './plan-view.ts';
+import { collectSlotStats } from './slot-stats-collector.ts';
+import { findSplitSources, NO_SPLIT_SOURCES, type SplitSources } from './split-space.ts';
 
 /** Timeout for data that only improves the estimates. */
 const OPTIONAL_DATA_MS = 2_000;

@@ -13,8 +13,8 @@ import {
   shardName,
   subtractSlots,
   unionSlots,
-} from '../../../../shardctrl/index.js';
-import type { MoveEndingView } from '../../../api/index.js';
+} from '../../../../shardctrl/index.ts';
+import type { MoveEndingView } from '../../../api/index.ts';
 
 const slotSet = (slots: SlotRanges) => ({ slots: formatSlots(slots), slot_count: countSlots(slots) });
 

@@ -1,6 +1,6 @@
 /** Estimates the remaining time of a running plan from its measured rate. */
-import { countSlots, isMoved, type PlanMove, type PlanState, type SlotBatch } from '../../../../shardctrl/index.js';
-import type { PlanView } from '../../../api/index.js';
+import { countSlots, isMoved, type PlanMove, type PlanState, type SlotBatch } from '../../../../shardctrl/index.ts';
+import type { PlanView } from '../../../api/index.ts';
 
 /** The factor by which an estimate may be off, when the plan starts and when it ends. */
 const UNCERTAINTY = { first: 2, last: 1.25 };

@@ -10,19 +10,19 @@ import {
   type ShardMap,
   shardName,
   undoCause,
-} from '../../../../shardctrl/index.js';
-import { defaultUndo } from '../../../api/admin/default-undo.js';
-import type { Handlers, PlanAction, PlanView, planRoutes, ReshardRequest, UndoRequest } from '../../../api/index.js';
-import { fail, ok, type Result } from '../../../api/result.js';
-import type { PlanReport } from '../../../cluster/map/controller-methods.js';
-import { noShard } from '../../../cluster/map/no-shard.js';
-import { Deadline } from '../../../cluster/rpc/deadline.js';
-import { cleanupStatus } from '../../../reshard/cleanup/cleanup-methods.js';
-import { type AdminContext, controllerTimeout, downNodes, noPlan } from '../admin-context.js';
-import { dryRunMove, dryRunReshard, prepareReshard, prepareUndo, type RequestedReshard } from './dry-run.js';
-import { handlePlanRequest, latencyLimitError, proposePlanCommand } from './plan-request.js';
-import { planView, receiptsView } from './plan-view.js';
-import type { SplitSources } from './split-space.js';
+} from '../../../../shardctrl/index.ts';
+import { defaultUndo } from '../../../api/admin/default-undo.ts';
+import type { Handlers, PlanAction, PlanView, planRoutes, ReshardRequest, UndoRequest } from '../../../api/index.ts';
+import { fail, ok, type Result } from '../../../api/result.ts';
+import type { PlanReport } from '../../../cluster/map/controller-methods.ts';
+import { noShard } from '../../../cluster/map/no-shard.ts';
+import { Deadline } from '../../../cluster/rpc/deadline.ts';
+import { cleanupStatus } from '../../../reshard/cleanup/cleanup-methods.ts';
+import { type AdminContext, controllerTimeout, downNodes, noPlan } from '../admin-context.ts';
+import { dryRunMove, dryRunReshard, prepareReshard, prepareUndo, type RequestedReshard } from './dry-run.ts';
+import { handlePlanRequest, latencyLimitError, proposePlanCommand } from './plan-request.ts';
+import { planView, receiptsView } from './plan-view.ts';
+import type { SplitSources } from './split-space.ts';
 
 export function planHandlers(context: AdminContext): Handlers<typeof planRoutes> {
   const { controller, maps } = context;

@@ -11,8 +11,8 @@ import {
   SPLIT_COST_DEFAULT,
   type SplitCost,
   shardName,
-} from '../../../../shardctrl/index.js';
-import type { NewShardView, PredictedView, ShardBalanceView } from '../../../api/index.js';
+} from '../../../../shardctrl/index.ts';
+import type { NewShardView, PredictedView, ShardBalanceView } from '../../../api/index.ts';
 
 export function balanceView(balance: readonly ShardBalance[], excluded: readonly number[]): ShardBalanceView[] {
   return balance.map(({ shard, weight, slots, keys, bytes }) => ({

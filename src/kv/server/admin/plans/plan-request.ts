@@ -7,12 +7,12 @@ import {
   layoutTag,
   MAX_PAUSE_DEFAULT_MS,
   type PlanLimits,
-} from '../../../../shardctrl/index.js';
-import type { PlanRequest, PlanView } from '../../../api/index.js';
-import { type ApiError, layoutChanged, ok, type Result } from '../../../api/result.js';
-import { Deadline } from '../../../cluster/rpc/deadline.js';
-import { type AdminContext, controllerTimeout, latestMap, propose } from '../admin-context.js';
-import { planView } from './plan-view.js';
+} from '../../../../shardctrl/index.ts';
+import type { PlanRequest, PlanView } from '../../../api/index.ts';
+import { type ApiError, layoutChanged, ok, type Result } from '../../../api/result.ts';
+import { Deadline } from '../../../cluster/rpc/deadline.ts';
+import { type AdminContext, controllerTimeout, latestMap, propose } from '../admin-context.ts';
+import { planView } from './plan-view.ts';
 
 type StartCommand = Extract<ControllerCommand, { kind: 'reshard' | 'move' | 'balance' | 'undo_plan' }>;
 

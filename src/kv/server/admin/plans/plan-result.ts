@@ -1,5 +1,5 @@
 /** Works out what a plan has left behind if it was cancelled or has failed. The stored plan holds only its target. */
-import { countSlots, isFinished, type PlanMove, type PlanState } from '../../../../shardctrl/index.js';
+import { countSlots, isFinished, type PlanMove, type PlanState } from '../../../../shardctrl/index.ts';
 
 type Balance = PlanState['balance'][number];
 type BeforeAndAfter = Balance['slots'];

@@ -16,13 +16,13 @@ import {
   type StoredReceipt,
   shardName,
   undoneBy,
-} from '../../../../shardctrl/index.js';
-import type { PlanMoveView, PlanView, ReceiptsView } from '../../../api/index.js';
-import type { ClusterClock } from '../../../cluster/time/cluster-clock.js';
-import { endingOf } from './plan-ending.js';
-import { planEta, progressOf } from './plan-eta.js';
-import { balanceView, newShardView, placedShardView, predictedView } from './plan-preview.js';
-import { withActualResult } from './plan-result.js';
+} from '../../../../shardctrl/index.ts';
+import type { PlanMoveView, PlanView, ReceiptsView } from '../../../api/index.ts';
+import type { ClusterClock } from '../../../cluster/time/cluster-clock.ts';
+import { endingOf } from './plan-ending.ts';
+import { planEta, progressOf } from './plan-eta.ts';
+import { balanceView, newShardView, placedShardView, predictedView } from './plan-preview.ts';
+import { withActualResult } from './plan-result.ts';
 
 export function planView(
   plan: PlanState,

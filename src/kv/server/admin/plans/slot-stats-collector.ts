@@ -2,7 +2,7 @@
  * Collects the key and byte counts of all slots from the shard leaders. Requests are paged, because one response for a
  * whole shard would block the event loop on both sides.
  */
-import type { Clock } from '../../../../raft/index.js';
+import type { Clock } from '../../../../raft/index.ts';
 import {
   countSlots,
   firstSlots,
@@ -16,7 +16,7 @@ import {
   snapshotSlotStats,
   subtractSlots,
   unionSlots,
-} from '../../../../shardctrl/index.js';
+} from '../../../../shardctrl/index.ts';
 
 const PAGE_SLOTS = 2_048;
 

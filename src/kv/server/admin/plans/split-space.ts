@@ -4,8 +4,8 @@
  * source, even if it then moves elsewhere. A copy needs only the space of the slots that move.
  */
 
-import type { GroupId, NodeId } from '../../../../raft/index.js';
-import { type DemandView, type DraftResult, Headroom, nodesOf, type PlanDraft } from '../../../../shardctrl/index.js';
+import type { GroupId, NodeId } from '../../../../raft/index.ts';
+import { type DemandView, type DraftResult, Headroom, nodesOf, type PlanDraft } from '../../../../shardctrl/index.ts';
 
 export interface SplitSources {
   readonly splitSources: readonly GroupId[];

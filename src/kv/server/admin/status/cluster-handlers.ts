@@ -7,16 +7,16 @@ import {
   type ShardMap,
   shardName,
   slotOfKey,
-} from '../../../../shardctrl/index.js';
-import type { AdminService, ClusterView, clusterRoutes, Handlers, MapView, RoutingView } from '../../../api/index.js';
-import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
-import { memoize } from '../../../api/memoize.js';
-import { fail, ok, type Result } from '../../../api/result.js';
-import { encodedKey } from '../../../api/text/key-json.js';
-import { controllerMachineOf } from '../../../cluster/map/controller-service.js';
-import { Deadline } from '../../../cluster/rpc/deadline.js';
-import { type AdminContext, controllerTimeout, noMap } from '../admin-context.js';
-import { ClusterReporter } from './cluster-reporter.js';
+} from '../../../../shardctrl/index.ts';
+import type { AdminService, ClusterView, clusterRoutes, Handlers, MapView, RoutingView } from '../../../api/index.ts';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.ts';
+import { memoize } from '../../../api/memoize.ts';
+import { fail, ok, type Result } from '../../../api/result.ts';
+import { encodedKey } from '../../../api/text/key-json.ts';
+import { controllerMachineOf } from '../../../cluster/map/controller-service.ts';
+import { Deadline } from '../../../cluster/rpc/deadline.ts';
+import { type AdminContext, controllerTimeout, noMap } from '../admin-context.ts';
+import { ClusterReporter } from './cluster-reporter.ts';
 
 export function clusterHandlers(
   context: AdminContext,

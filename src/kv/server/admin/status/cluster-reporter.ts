@@ -4,7 +4,7 @@
  */
 
 import * as z from 'zod';
-import type { GroupId, NodeId, Replica } from '../../../../raft/index.js';
+import type { GroupId, NodeId, Replica } from '../../../../raft/index.ts';
 import {
   CONTROLLER_GROUP,
   countSlots,
@@ -18,36 +18,36 @@ import {
   type ShardEntry,
   type ShardMap,
   shardName,
-} from '../../../../shardctrl/index.js';
-import { backupCorruption, lastBackup, lastRestorePoint } from '../../../api/admin/backup.js';
-import { balanceSummary } from '../../../api/admin/balance.js';
-import { snapshotTransfer } from '../../../api/admin/cluster.js';
-import { type FindingCode, finding } from '../../../api/admin/findings.js';
-import { verificationStatus } from '../../../api/admin/verification.js';
+} from '../../../../shardctrl/index.ts';
+import { backupCorruption, lastBackup, lastRestorePoint } from '../../../api/admin/backup.ts';
+import { balanceSummary } from '../../../api/admin/balance.ts';
+import { snapshotTransfer } from '../../../api/admin/cluster.ts';
+import { type FindingCode, finding } from '../../../api/admin/findings.ts';
+import { verificationStatus } from '../../../api/admin/verification.ts';
 import type {
   ClusterAssessment,
   ClusterView,
   NodeView,
   SnapshotTransferView,
   VerificationStatus,
-} from '../../../api/index.js';
-import { RATE_WINDOW_S } from '../../../api/limits/cluster-limits.js';
-import type { PlanShards } from '../../../cluster/map/controller-methods.js';
-import { controllerMachineOf } from '../../../cluster/map/controller-service.js';
-import { kvMachineOf } from '../../../cluster/replica/state-access.js';
-import { Deadline } from '../../../cluster/rpc/deadline.js';
-import { gather } from '../../../cluster/rpc/gather.js';
-import { defineMethod, Method } from '../../../cluster/rpc/typed-rpc.js';
-import { delay } from '../../../cluster/rpc/waiting.js';
-import { backupCorruptionOf, lastBackupOf, lastPointOf } from '../../../maintenance/backup/last-backup.js';
-import { verificationStatusOf } from '../../../maintenance/verify/schedule.js';
-import { balanceLine, roundedRate } from '../../../reshard/load/balance-view.js';
-import type { AdminContext } from '../admin-context.js';
-import { restoreView } from '../restore-handlers.js';
-import { assessCluster, automationFindings, type Observation } from './findings.js';
-import { anyDown, missingReplicas } from './missing-replicas.js';
-import { nodeView } from './node-view.js';
-import { upgradeView } from './upgrade-view.js';
+} from '../../../api/index.ts';
+import { RATE_WINDOW_S } from '../../../api/limits/cluster-limits.ts';
+import type { PlanShards } from '../../../cluster/map/controller-methods.ts';
+import { controllerMachineOf } from '../../../cluster/map/controller-service.ts';
+import { kvMachineOf } from '../../../cluster/replica/state-access.ts';
+import { Deadline } from '../../../cluster/rpc/deadline.ts';
+import { gather } from '../../../cluster/rpc/gather.ts';
+import { defineMethod, Method } from '../../../cluster/rpc/typed-rpc.ts';
+import { delay } from '../../../cluster/rpc/waiting.ts';
+import { backupCorruptionOf, lastBackupOf, lastPointOf } from '../../../maintenance/backup/last-backup.ts';
+import { verificationStatusOf } from '../../../maintenance/verify/schedule.ts';
+import { balanceLine, roundedRate } from '../../../reshard/load/balance-view.ts';
+import type { AdminContext } from '../admin-context.ts';
+import { restoreView } from '../restore-handlers.ts';
+import { assessCluster, automationFindings, type Observation } from './findings.ts';
+import { anyDown, missingReplicas } from './missing-replicas.ts';
+import { nodeView } from './node-view.ts';
+import { upgradeView } from './upgrade-view.ts';
 
 const replicaSchema = z.object({
   group: z.number(),

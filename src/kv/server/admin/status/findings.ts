@@ -3,7 +3,7 @@
  * metrics only present the result. See docs/design/status.md.
  */
 
-import type { GroupId, NodeId } from '../../../../raft/index.js';
+import type { GroupId, NodeId } from '../../../../raft/index.ts';
 import {
   activeNodes,
   CONTROLLER_GROUP,
@@ -23,19 +23,19 @@ import {
   rebuildsOf,
   type ShardMap,
   toleranceOf,
-} from '../../../../shardctrl/index.js';
-import { FINDING_CODES, type Finding, type FindingCode, findingOf } from '../../../api/admin/findings.js';
-import { CERTIFICATE_DAYS, DAY_MS } from '../../../api/auth/certificate-days.js';
-import type { ClusterAssessment, ClusterView, NodeView } from '../../../api/index.js';
-import { affectsHealth, hasHealthyMembers } from '../../../api/telemetry/cluster-status.js';
-import { CLOCK_WARNING_MS } from '../../../api/telemetry/node-concerns.js';
-import { formatDuration } from '../../../api/text/duration.js';
-import { listText } from '../../../api/text/list.js';
-import type { PlanShards } from '../../../cluster/map/controller-methods.js';
-import { reportedFault } from '../../../cluster/membership/stop-guard.js';
-import { LOST_SHARD_REMEDY } from '../../../cluster/outages/shard-outages.js';
-import type { AuthMode } from '../../../cluster/peers/node-liveness.js';
-import type { AdminContext } from '../admin-context.js';
+} from '../../../../shardctrl/index.ts';
+import { FINDING_CODES, type Finding, type FindingCode, findingOf } from '../../../api/admin/findings.ts';
+import { CERTIFICATE_DAYS, DAY_MS } from '../../../api/auth/certificate-days.ts';
+import type { ClusterAssessment, ClusterView, NodeView } from '../../../api/index.ts';
+import { affectsHealth, hasHealthyMembers } from '../../../api/telemetry/cluster-status.ts';
+import { CLOCK_WARNING_MS } from '../../../api/telemetry/node-concerns.ts';
+import { formatDuration } from '../../../api/text/duration.ts';
+import { listText } from '../../../api/text/list.ts';
+import type { PlanShards } from '../../../cluster/map/controller-methods.ts';
+import { reportedFault } from '../../../cluster/membership/stop-guard.ts';
+import { LOST_SHARD_REMEDY } from '../../../cluster/outages/shard-outages.ts';
+import type { AuthMode } from '../../../cluster/peers/node-liveness.ts';
+import type { AdminContext } from '../admin-context.ts';
 
 /** More nodes than this in the same state share one finding. */
 const MAX_SEPARATE_NODES = 3;

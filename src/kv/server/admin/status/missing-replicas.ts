@@ -1,5 +1,5 @@
 /** Lists the replicas on nodes that are down, and explains whether and when each will be rebuilt. */
-import type { NodeId } from '../../../../raft/index.js';
+import type { NodeId } from '../../../../raft/index.ts';
 import {
   type Capacity,
   groupLabel,
@@ -10,12 +10,12 @@ import {
   rebuildView,
   SETTINGS_DEFAULT,
   type ShardMap,
-} from '../../../../shardctrl/index.js';
-import type { MissingReplicaView } from '../../../api/index.js';
-import { formatDuration } from '../../../api/text/duration.js';
-import type { MembersResponse, PlanShards } from '../../../cluster/map/controller-methods.js';
-import type { NodeLiveness } from '../../../cluster/peers/node-liveness.js';
-import type { AdminContext } from '../admin-context.js';
+} from '../../../../shardctrl/index.ts';
+import type { MissingReplicaView } from '../../../api/index.ts';
+import { formatDuration } from '../../../api/text/duration.ts';
+import type { MembersResponse, PlanShards } from '../../../cluster/map/controller-methods.ts';
+import type { NodeLiveness } from '../../../cluster/peers/node-liveness.ts';
+import type { AdminContext } from '../admin-context.ts';
 
 /** True if any replica is on a node that this node considers down. */
 export function anyDown(map: ShardMap, liveness: Pick<NodeLiveness, 'state'>, self: NodeId): boolean {

@@ -1,8 +1,8 @@
 /** Converts a node of the shard map to its API form, with its health as seen from this node. */
-import { groupLabel, isReplacing, type NodeEntry, type ShardMap } from '../../../../shardctrl/index.js';
-import type { NodeView } from '../../../api/index.js';
-import { withDetail } from '../../../cluster/peers/node-health.js';
-import type { AdminContext } from '../admin-context.js';
+import { groupLabel, isReplacing, type NodeEntry, type ShardMap } from '../../../../shardctrl/index.ts';
+import type { NodeView } from '../../../api/index.ts';
+import { withDetail } from '../../../cluster/peers/node-health.ts';
+import type { AdminContext } from '../admin-context.ts';
 
 export function nodeView(node: NodeEntry, map: ShardMap, { self, liveness, health }: AdminContext): NodeView {
   const { id, http, peer, labels } = node;

@@ -3,11 +3,11 @@
  * leader and has caught up. A rolling restart thus waits until full redundancy is restored.
  */
 
-import type { GroupId, NodeId } from '../../../../raft/index.js';
-import { groupLabel, rebuildsOf } from '../../../../shardctrl/index.js';
-import type { ReadinessView } from '../../../api/index.js';
-import { describeProblem } from '../../../cluster/peers/node-health.js';
-import type { AdminContext } from '../admin-context.js';
+import type { GroupId, NodeId } from '../../../../raft/index.ts';
+import { groupLabel, rebuildsOf } from '../../../../shardctrl/index.ts';
+import type { ReadinessView } from '../../../api/index.ts';
+import { describeProblem } from '../../../cluster/peers/node-health.ts';
+import type { AdminContext } from '../admin-context.ts';
 
 export function readiness(context: AdminContext): ReadinessView {
   const { maps, readmission, outdatedPeers } = context;

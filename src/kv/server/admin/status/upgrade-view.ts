@@ -1,8 +1,8 @@
 /** Describes the state of a rolling upgrade, from the shard map and the nodes' heartbeats. */
-import type { NodeId } from '../../../../raft/index.js';
-import { activeLevel, type ShardMap, targetLevel } from '../../../../shardctrl/index.js';
-import type { UpgradeView } from '../../../api/index.js';
-import type { AdminContext } from '../admin-context.js';
+import type { NodeId } from '../../../../raft/index.ts';
+import { activeLevel, type ShardMap, targetLevel } from '../../../../shardctrl/index.ts';
+import type { UpgradeView } from '../../../api/index.ts';
+import type { AdminContext } from '../admin-context.ts';
 
 type NodeView = UpgradeView['nodes'][number];
 

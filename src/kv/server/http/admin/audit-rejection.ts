@@ -1,8 +1,8 @@
 /** Audits admin requests that are rejected before a handler could audit them. */
 import type { ServerResponse } from 'node:http';
-import { type AuthService, type Caller, isAdminTarget } from '../../../api/auth/access.js';
-import { originForm } from '../server/query.js';
-import type { RejectionListener } from '../server/responder.js';
+import { type AuthService, type Caller, isAdminTarget } from '../../../api/auth/access.ts';
+import { originForm } from '../server/query.ts';
+import type { RejectionListener } from '../server/responder.ts';
 
 export const auditRejections =
   (auth: AuthService): RejectionListener =>

@@ -1,15 +1,15 @@
 /** Builds the endpoints that Express serves: one per admin route, plus the probes and the OpenAPI document. */
 
-import type { Route } from '../../../api/admin/route.js';
-import { ADMIN_ROUTE_NAMES, ADMIN_ROUTES, type AdminService } from '../../../api/admin/routes.js';
-import type { Caller, Permission, Principal } from '../../../api/auth/access.js';
-import { memoize } from '../../../api/memoize.js';
-import type { Result } from '../../../api/result.js';
-import { Cancellation } from '../server/cancellation.js';
-import { flagParameter, type Query, timeoutParameter } from '../server/query.js';
-import { bodyResponse, type HttpResponse, headersRecord, jsonResponse, problemResponse } from '../server/response.js';
-import { openApiDocument } from './openapi.js';
-import { parseInput, queryNames, type RawRequest } from './route-input.js';
+import type { Route } from '../../../api/admin/route.ts';
+import { ADMIN_ROUTE_NAMES, ADMIN_ROUTES, type AdminService } from '../../../api/admin/routes.ts';
+import type { Caller, Permission, Principal } from '../../../api/auth/access.ts';
+import { memoize } from '../../../api/memoize.ts';
+import type { Result } from '../../../api/result.ts';
+import { Cancellation } from '../server/cancellation.ts';
+import { flagParameter, type Query, timeoutParameter } from '../server/query.ts';
+import { bodyResponse, type HttpResponse, headersRecord, jsonResponse, problemResponse } from '../server/response.ts';
+import { openApiDocument } from './openapi.ts';
+import { parseInput, queryNames, type RawRequest } from './route-input.ts';
 
 export interface Endpoint extends Pick<Route, 'method' | 'path'> {
   readonly permission: Permission | 'public';

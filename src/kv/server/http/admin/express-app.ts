@@ -10,19 +10,19 @@ import express, {
   type RequestHandler,
   type Response,
 } from 'express';
-import type { Caller, Permission } from '../../../api/auth/access.js';
-import type { AdminService, KvService } from '../../../api/index.js';
-import { fail, ok } from '../../../api/result.js';
-import type { ApiOperation } from '../../../api/telemetry/request-observers.js';
-import { CONSOLE_PATHS, consoleResponse } from '../console-page.js';
-import { declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
-import { claimOf, isClientGone } from '../server/connection.js';
-import { parseJson } from '../server/json-input.js';
-import { parseQuery, pathEnd } from '../server/query.js';
-import { requestIdOf } from '../server/request-headers.js';
-import type { Call, Responder } from '../server/responder.js';
-import { internalError, methodNotAllowed, noSuchPath, rejectionResponse } from '../server/response.js';
-import { createEndpoints, type Endpoint } from './endpoints.js';
+import type { Caller, Permission } from '../../../api/auth/access.ts';
+import type { AdminService, KvService } from '../../../api/index.ts';
+import { fail, ok } from '../../../api/result.ts';
+import type { ApiOperation } from '../../../api/telemetry/request-observers.ts';
+import { CONSOLE_PATHS, consoleResponse } from '../console-page.ts';
+import { declaredLength, expectsContinue, readBody } from '../server/body-reader.ts';
+import { claimOf, isClientGone } from '../server/connection.ts';
+import { parseJson } from '../server/json-input.ts';
+import { parseQuery, pathEnd } from '../server/query.ts';
+import { requestIdOf } from '../server/request-headers.ts';
+import type { Call, Responder } from '../server/responder.ts';
+import { internalError, methodNotAllowed, noSuchPath, rejectionResponse } from '../server/response.ts';
+import { createEndpoints, type Endpoint } from './endpoints.ts';
 
 interface ExpressAppOptions {
   readonly kv: KvService;

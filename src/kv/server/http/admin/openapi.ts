@@ -1,10 +1,10 @@
 /** Generates the OpenAPI 3.1 document served at `/openapi.json`. */
 import * as z from 'zod';
-import type { Route } from '../../../api/admin/route.js';
-import { ADMIN_ROUTES } from '../../../api/admin/routes.js';
-import { binary, component } from '../../../api/admin/schemas.js';
-import type { ErrorCode } from '../../../api/errors.js';
-import { dataOperations } from '../data/openapi.js';
+import type { Route } from '../../../api/admin/route.ts';
+import { ADMIN_ROUTES } from '../../../api/admin/routes.ts';
+import { binary, component } from '../../../api/admin/schemas.ts';
+import type { ErrorCode } from '../../../api/errors.ts';
+import { dataOperations } from '../data/openapi.ts';
 import {
   bytes,
   enc,
@@ -15,9 +15,9 @@ import {
   problem,
   problems,
   timeout,
-} from '../server/openapi-parts.js';
-import { componentSchemas } from '../server/openapi-schemas.js';
-import { hasKeyParameter } from './route-input.js';
+} from '../server/openapi-parts.ts';
+import { componentSchemas } from '../server/openapi-schemas.ts';
+import { hasKeyParameter } from './route-input.ts';
 
 let document: object | undefined;
 

@@ -1,12 +1,12 @@
 /** Validates a request against the schemas of an admin route and builds the handler's input. */
 import * as z from 'zod';
-import type { Route } from '../../../api/admin/route.js';
-import { keyBytes } from '../../../api/admin/schemas.js';
-import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
-import { fail, ok, type Result } from '../../../api/result.js';
-import { keyParameter } from '../keys/key-text.js';
-import { validate } from '../server/json-input.js';
-import { encodingParameter, flagParameter, parseInteger, type Query, textParameter } from '../server/query.js';
+import type { Route } from '../../../api/admin/route.ts';
+import { keyBytes } from '../../../api/admin/schemas.ts';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.ts';
+import { fail, ok, type Result } from '../../../api/result.ts';
+import { keyParameter } from '../keys/key-text.ts';
+import { validate } from '../server/json-input.ts';
+import { encodingParameter, flagParameter, parseInteger, type Query, textParameter } from '../server/query.ts';
 
 export interface RawRequest {
   readonly params: object;

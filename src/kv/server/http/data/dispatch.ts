@@ -1,27 +1,27 @@
 /** Matches a request to a data route, validates and authorizes it, and runs it, independently of sockets. */
-import type { Caller } from '../../../api/auth/access.js';
-import type { KvService } from '../../../api/index.js';
-import { UNCOUNTED_BYTES, workOf } from '../../../api/limits/allowance.js';
-import { MAX_JSON_BODY_BYTES } from '../../../api/limits/cluster-limits.js';
-import { fail } from '../../../api/result.js';
-import { Cancellation } from '../server/cancellation.js';
-import { parseJson, validate } from '../server/json-input.js';
-import { type Parsed, parseQuery, pathEnd, timeoutParameter } from '../server/query.js';
+import type { Caller } from '../../../api/auth/access.ts';
+import type { KvService } from '../../../api/index.ts';
+import { UNCOUNTED_BYTES, workOf } from '../../../api/limits/allowance.ts';
+import { MAX_JSON_BODY_BYTES } from '../../../api/limits/cluster-limits.ts';
+import { fail } from '../../../api/result.ts';
+import { Cancellation } from '../server/cancellation.ts';
+import { parseJson, validate } from '../server/json-input.ts';
+import { type Parsed, parseQuery, pathEnd, timeoutParameter } from '../server/query.ts';
 import {
   checkBodyHeaders,
   headerText,
   parseNoForward,
   type RequestHeaders,
   requestIdOf,
-} from '../server/request-headers.js';
+} from '../server/request-headers.ts';
 import {
   type HttpResponse,
   methodNotAllowed,
   problemResponse,
   type Rejection,
   rejectionResponse,
-} from '../server/response.js';
-import { guardStream } from './guarded-stream.js';
+} from '../server/response.ts';
+import { guardStream } from './guarded-stream.ts';
 import {
   type DataRoute,
   KEY_PATH,
@@ -31,9 +31,9 @@ import {
   LOCK_PREFIX,
   type RequestHead,
   type RouteCall,
-} from './route.js';
-import { DATA_ROUTES } from './routes.js';
-import { waitForRoom } from './wait-for-room.js';
+} from './route.ts';
+import { DATA_ROUTES } from './routes.ts';
+import { waitForRoom } from './wait-for-room.ts';
 
 interface Match {
   readonly route: DataRoute;

@@ -1,7 +1,7 @@
 /** Ends a streamed response when its caller loses access: by revocation, expiry or a change of a role. */
-import type { Caller, Requirement } from '../../../api/auth/access.js';
-import type { ApiError } from '../../../api/index.js';
-import type { ResponseStream } from '../server/response.js';
+import type { Caller, Requirement } from '../../../api/auth/access.ts';
+import type { ApiError } from '../../../api/index.ts';
+import type { ResponseStream } from '../server/response.ts';
 
 /** @param describe returns the last chunk, which tells the client why the stream has ended */
 export function guardStream(

@@ -4,16 +4,16 @@
  */
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Caller } from '../../../api/auth/access.js';
-import type { KvService } from '../../../api/index.js';
-import { fail } from '../../../api/result.js';
-import { declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
-import { claimOf, connectionOf, isClientGone } from '../server/connection.js';
-import { requestIdOf } from '../server/request-headers.js';
-import { spanOf } from '../server/request-span.js';
-import type { Call, Responder } from '../server/responder.js';
-import { EMPTY_BODY, type HttpResponse, internalError, type Rejection, rejectionResponse } from '../server/response.js';
-import { type Accepted, accept, bodyBytesMax, bodyTooLarge, categoryOf, dispatch, type Resource } from './dispatch.js';
+import type { Caller } from '../../../api/auth/access.ts';
+import type { KvService } from '../../../api/index.ts';
+import { fail } from '../../../api/result.ts';
+import { declaredLength, expectsContinue, readBody } from '../server/body-reader.ts';
+import { claimOf, connectionOf, isClientGone } from '../server/connection.ts';
+import { requestIdOf } from '../server/request-headers.ts';
+import { spanOf } from '../server/request-span.ts';
+import type { Call, Responder } from '../server/responder.ts';
+import { EMPTY_BODY, type HttpResponse, internalError, type Rejection, rejectionResponse } from '../server/response.ts';
+import { type Accepted, accept, bodyBytesMax, bodyTooLarge, categoryOf, dispatch, type Resource } from './dispatch.ts';
 
 export class DataListener {
   readonly #kv: KvService;

@@ -1,10 +1,10 @@
 /** Describes the data routes in the OpenAPI document. */
 import * as z from 'zod';
-import { SESSION_TOKEN } from '../../../api/data/session-token.js';
-import { MAX_KEY_CHARS } from '../../../api/limits/cluster-limits.js';
-import { bytes, jsonBody, type Operation, parameters, problem, problems, timeout } from '../server/openapi-parts.js';
-import type { DataRoute } from './route.js';
-import { DATA_ROUTES } from './routes.js';
+import { SESSION_TOKEN } from '../../../api/data/session-token.ts';
+import { MAX_KEY_CHARS } from '../../../api/limits/cluster-limits.ts';
+import { bytes, jsonBody, type Operation, parameters, problem, problems, timeout } from '../server/openapi-parts.ts';
+import type { DataRoute } from './route.ts';
+import { DATA_ROUTES } from './routes.ts';
 
 const key = z.string().min(1).max(MAX_KEY_CHARS).describe('1 to 1,024 bytes, percent-encoded; `/` needs no escape');
 const session = z.string().regex(SESSION_TOKEN).optional().describe('The same header of an earlier response');

@@ -1,19 +1,19 @@
 /** Converts the operations of a batch or transaction to requests, and renders their outcomes as JSON results. */
 
-import { logNameFault } from '../../../api/data/log-keys.js';
-import { ERRORS } from '../../../api/errors.js';
-import type { BatchOp, ClientWrite, Condition, KvOutcome, KvRequest, KvWrite, ReadMode } from '../../../api/index.js';
-import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
-import { fail, ok, type Result } from '../../../api/result.js';
-import { decodeText } from '../../../api/text/base64.js';
-import { parseExpiry } from '../keys/expiry.js';
-import { withIdempotency } from '../keys/fingerprint.js';
-import { parseIncrement } from '../keys/increment.js';
-import { errorOf } from '../keys/key-response.js';
-import { entryMembers, expiryMember, keyMembers, recordMembers, revisionMembers } from '../keys/key-text.js';
-import { LINEARIZABLE } from '../keys/request.js';
-import { CONTENT_TYPE_DEFAULT, revisionCondition } from '../server/request-headers.js';
-import { problemJson } from '../server/response.js';
+import { logNameFault } from '../../../api/data/log-keys.ts';
+import { ERRORS } from '../../../api/errors.ts';
+import type { BatchOp, ClientWrite, Condition, KvOutcome, KvRequest, KvWrite, ReadMode } from '../../../api/index.ts';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.ts';
+import { fail, ok, type Result } from '../../../api/result.ts';
+import { decodeText } from '../../../api/text/base64.ts';
+import { parseExpiry } from '../keys/expiry.ts';
+import { withIdempotency } from '../keys/fingerprint.ts';
+import { parseIncrement } from '../keys/increment.ts';
+import { errorOf } from '../keys/key-response.ts';
+import { entryMembers, expiryMember, keyMembers, recordMembers, revisionMembers } from '../keys/key-text.ts';
+import { LINEARIZABLE } from '../keys/request.ts';
+import { CONTENT_TYPE_DEFAULT, revisionCondition } from '../server/request-headers.ts';
+import { problemJson } from '../server/response.ts';
 
 type Encoding = 'utf8' | 'base64' | undefined;
 type WriteOp = Exclude<BatchOp, { op: 'get' }>;

@@ -1,10 +1,10 @@
 /** Defines what a data route declares. The routes are listed in routes.ts. */
 import type * as z from 'zod';
-import type { Caller, Requirement } from '../../../api/auth/access.js';
-import type { ApiError, ErrorCode, KvService, RequestContext } from '../../../api/index.js';
-import type { Parsed, Query } from '../server/query.js';
-import type { RequestHeaders } from '../server/request-headers.js';
-import type { HttpResponse } from '../server/response.js';
+import type { Caller, Requirement } from '../../../api/auth/access.ts';
+import type { ApiError, ErrorCode, KvService, RequestContext } from '../../../api/index.ts';
+import type { Parsed, Query } from '../server/query.ts';
+import type { RequestHeaders } from '../server/request-headers.ts';
+import type { HttpResponse } from '../server/response.ts';
 
 export const KEY_PREFIX = '/v1/kv/';
 export const KEY_PATH = `${KEY_PREFIX}{key}`;

@@ -1,13 +1,13 @@
 /** The table of all data routes. Routing, the `Allow` header, metric labels and the OpenAPI document derive from it. */
 
-import { batchRoute } from '../keys/batch-route.js';
-import { keyRoutes } from '../keys/key-routes.js';
-import { rangeRoutes } from '../keys/range-routes.js';
-import { txnRoute } from '../keys/txn-route.js';
-import { watchRoute } from '../keys/watch-route.js';
-import { leaseRoutes } from '../leases/lease-routes.js';
-import { lockRoutes } from '../leases/lock-routes.js';
-import type { DataRoute } from './route.js';
+import { batchRoute } from '../keys/batch-route.ts';
+import { keyRoutes } from '../keys/key-routes.ts';
+import { rangeRoutes } from '../keys/range-routes.ts';
+import { txnRoute } from '../keys/txn-route.ts';
+import { watchRoute } from '../keys/watch-route.ts';
+import { leaseRoutes } from '../leases/lease-routes.ts';
+import { lockRoutes } from '../leases/lock-routes.ts';
+import type { DataRoute } from './route.ts';
 
 export const DATA_ROUTES: readonly DataRoute[] = [
   ...keyRoutes,

@@ -1,8 +1,8 @@
 /** Delays the start of a request until its client's share of memory or work has room for it. */
-import type { Requirement } from '../../../api/auth/access.js';
-import type { ApiError } from '../../../api/index.js';
-import type { Reservation, Size } from '../../../api/limits/allowance.js';
-import type { RouteCall } from './route.js';
+import type { Requirement } from '../../../api/auth/access.ts';
+import type { ApiError } from '../../../api/index.ts';
+import type { Reservation, Size } from '../../../api/limits/allowance.ts';
+import type { RouteCall } from './route.ts';
 
 const CANCELLED: ApiError = { code: 'unavailable', detail: 'the request was cancelled before it started' };
 

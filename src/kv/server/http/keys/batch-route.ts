@@ -1,17 +1,17 @@
 /** The route `/v1/batch`: independent operations, each with its own result. */
 import * as z from 'zod';
-import { boundedArray, component, named } from '../../../api/admin/schemas.js';
-import { toRun } from '../../../api/auth/access.js';
-import { batchOpSchema, opResultSchema } from '../../../api/data/ops.js';
-import type { KvOutcome } from '../../../api/index.js';
-import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.js';
-import { fail, ok } from '../../../api/result.js';
-import { parseOps, renderResult } from '../data/ops.js';
-import { defineRoute } from '../data/route.js';
-import { json, READ_QUERY } from '../server/openapi-parts.js';
-import { flagParameter } from '../server/query.js';
-import { jsonResponse } from '../server/response.js';
-import { parseReadMode } from './request.js';
+import { boundedArray, component, named } from '../../../api/admin/schemas.ts';
+import { toRun } from '../../../api/auth/access.ts';
+import { batchOpSchema, opResultSchema } from '../../../api/data/ops.ts';
+import type { KvOutcome } from '../../../api/index.ts';
+import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.ts';
+import { fail, ok } from '../../../api/result.ts';
+import { parseOps, renderResult } from '../data/ops.ts';
+import { defineRoute } from '../data/route.ts';
+import { json, READ_QUERY } from '../server/openapi-parts.ts';
+import { flagParameter } from '../server/query.ts';
+import { jsonResponse } from '../server/response.ts';
+import { parseReadMode } from './request.ts';
 
 const batch = named('Batch', z.strictObject({ ops: boundedArray(batchOpSchema, MAX_BATCH_OPS) }));
 const batchResults = component('BatchResults', { results: z.array(opResultSchema) });

@@ -1,11 +1,11 @@
 /** Parses `ttl`, `expires_at` and `lease`, which mean the same in a query and in an operation of a batch or transaction. */
 
-import { expiryTimeFault } from '../../../api/data/expiry-time.js';
-import type { ClientWrite, Expiry, PutCommand } from '../../../api/data/keys.js';
-import { MAX_DURATION_MS } from '../../../api/limits/cluster-limits.js';
-import { fail, ok, type Result } from '../../../api/result.js';
-import { DURATION_RULE, formatDuration, parseDuration } from '../../../api/text/duration.js';
-import { parseInteger } from '../server/query.js';
+import { expiryTimeFault } from '../../../api/data/expiry-time.ts';
+import type { ClientWrite, Expiry, PutCommand } from '../../../api/data/keys.ts';
+import { MAX_DURATION_MS } from '../../../api/limits/cluster-limits.ts';
+import { fail, ok, type Result } from '../../../api/result.ts';
+import { DURATION_RULE, formatDuration, parseDuration } from '../../../api/text/duration.ts';
+import { parseInteger } from '../server/query.ts';
 
 export type Lifetime = Expiry & Pick<PutCommand, 'lease'>;
 

@@ -3,11 +3,11 @@
  * fingerprint is the same whether the write arrives alone or in a batch. It is stored, so its input must not change.
  */
 import { hash } from 'node:crypto';
-import { isBounded } from '../../../api/data/counter.js';
-import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
-import type { ClientWrite, KvWrite } from '../../../api/index.js';
-import { CONTENT_TYPE_DEFAULT } from '../server/request-headers.js';
-import type { Lifetime } from './expiry.js';
+import { isBounded } from '../../../api/data/counter.ts';
+import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.ts';
+import type { ClientWrite, KvWrite } from '../../../api/index.ts';
+import { CONTENT_TYPE_DEFAULT } from '../server/request-headers.ts';
+import type { Lifetime } from './expiry.ts';
 
 /**
  * Returns the write with the idempotency key and its fingerprint, or unchanged if the key is null.

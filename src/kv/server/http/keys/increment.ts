@@ -1,6 +1,6 @@
 /** Parses the amount and the bounds of an increment, which are query parameters or fields of an operation. */
-import { boundsFault, type CounterBounds, parseInt64 } from '../../../api/data/counter.js';
-import { fail, ok, type Result } from '../../../api/result.js';
+import { boundsFault, type CounterBounds, parseInt64 } from '../../../api/data/counter.ts';
+import { fail, ok, type Result } from '../../../api/result.ts';
 
 export const INCREMENT_FIELDS = ['by', 'min', 'max'] as const;
 

@@ -1,11 +1,11 @@
 /** Renders the outcome of a request to `/v1/kv/{key}`. */
 
-import { leaseIdOf } from '../../../api/data/leases.js';
-import { type Refusal, refusalError } from '../../../api/data/op-traits.js';
-import type { ApiError, KvOutcome, LeaseResult } from '../../../api/index.js';
-import { matchesRevision } from '../server/request-headers.js';
-import { EMPTY_BODY, epochText, type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
-import { entryMembers, expiryMember, keyMembers, revisionMembers } from './key-text.js';
+import { leaseIdOf } from '../../../api/data/leases.ts';
+import { type Refusal, refusalError } from '../../../api/data/op-traits.ts';
+import type { ApiError, KvOutcome, LeaseResult } from '../../../api/index.ts';
+import { matchesRevision } from '../server/request-headers.ts';
+import { EMPTY_BODY, epochText, type HttpResponse, jsonResponse, problemResponse } from '../server/response.ts';
+import { entryMembers, expiryMember, keyMembers, revisionMembers } from './key-text.ts';
 
 type Outcome<Kind> = Extract<KvOutcome, { kind: Kind }>;
 

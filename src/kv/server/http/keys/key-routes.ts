@@ -1,17 +1,17 @@
 /** The routes of `/v1/kv/{key}`. */
 import * as z from 'zod';
-import { component, integerIn } from '../../../api/admin/schemas.js';
-import { toRead, toWrite } from '../../../api/auth/access.js';
-import { INT64_PATTERN } from '../../../api/data/counter.js';
-import { expiryFields, itemSchema, position, revision } from '../../../api/data/ops.js';
-import type { KvOutcome, KvRequest, KvService, KvWrite } from '../../../api/index.js';
-import { UNCOUNTED_BYTES, UNLIMITED } from '../../../api/limits/allowance.js';
-import { CONTENT_TYPE, MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.js';
-import { type DataRoute, defineRoute, KEY_PATH, type RouteCall } from '../data/route.js';
-import { bytes, enc, IDEMPOTENCY_HEADER, json, READ_QUERY, responseHeaders } from '../server/openapi-parts.js';
-import { withIdempotency } from './fingerprint.js';
-import { renderKvOutcome } from './key-response.js';
-import { parseAppend, parseRead, parseUpdate, parseWrite, UPDATE_OPS, type WriteHead } from './request.js';
+import { component, integerIn } from '../../../api/admin/schemas.ts';
+import { toRead, toWrite } from '../../../api/auth/access.ts';
+import { INT64_PATTERN } from '../../../api/data/counter.ts';
+import { expiryFields, itemSchema, position, revision } from '../../../api/data/ops.ts';
+import type { KvOutcome, KvRequest, KvService, KvWrite } from '../../../api/index.ts';
+import { UNCOUNTED_BYTES, UNLIMITED } from '../../../api/limits/allowance.ts';
+import { CONTENT_TYPE, MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.ts';
+import { type DataRoute, defineRoute, KEY_PATH, type RouteCall } from '../data/route.ts';
+import { bytes, enc, IDEMPOTENCY_HEADER, json, READ_QUERY, responseHeaders } from '../server/openapi-parts.ts';
+import { withIdempotency } from './fingerprint.ts';
+import { renderKvOutcome } from './key-response.ts';
+import { parseAppend, parseRead, parseUpdate, parseWrite, UPDATE_OPS, type WriteHead } from './request.ts';
 
 const written = itemSchema.pick({ key: true, key_encoding: true, revision: true }).shape;
 const stored = component('Stored', { ...written, version: z.int(), shard: z.string() });

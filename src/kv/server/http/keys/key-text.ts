@@ -1,14 +1,14 @@
 /** Decodes keys from URLs (percent-encoded or base64url) and renders keys and values as JSON. */
 import { isUtf8 } from 'node:buffer';
-import { leaseIdOf } from '../../../api/data/leases.js';
-import { entryKey } from '../../../api/data/log-keys.js';
-import type { ListedItem } from '../../../api/index.js';
-import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
-import { fail } from '../../../api/result.js';
-import { decodeBase64 } from '../../../api/text/base64.js';
-import { decodePercent } from '../server/percent.js';
-import type { Query } from '../server/query.js';
-import type { Rejection } from '../server/response.js';
+import { leaseIdOf } from '../../../api/data/leases.ts';
+import { entryKey } from '../../../api/data/log-keys.ts';
+import type { ListedItem } from '../../../api/index.ts';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.ts';
+import { fail } from '../../../api/result.ts';
+import { decodeBase64 } from '../../../api/text/base64.ts';
+import { decodePercent } from '../server/percent.ts';
+import type { Query } from '../server/query.ts';
+import type { Rejection } from '../server/response.ts';
 
 /** The successor of the longest key is one byte longer and a legal bound of a range. */
 export const MAX_BOUND_BYTES = MAX_KEY_BYTES + 1;

@@ -6,9 +6,9 @@
  *   digest = first 8 bytes of SHA-256 over u32be(length of start), start, 0 | 1, end
  */
 import { createHash } from 'node:crypto';
-import { RESERVED_START } from '../../../api/data/reserved-keys.js';
-import type { KeyRange } from '../../../api/index.js';
-import { decodeBase64 } from '../../../api/text/base64.js';
+import { RESERVED_START } from '../../../api/data/reserved-keys.ts';
+import type { KeyRange } from '../../../api/index.ts';
+import { decodeBase64 } from '../../../api/text/base64.ts';
 
 const VERSION = 1;
 const REVERSE = 0x80;

@@ -1,9 +1,9 @@
 /** Parses list requests (`GET /v1/kv`). The listed range is the intersection of `prefix`, `start` and `end`. */
 
-import { boundedRange } from '../../../api/data/key-range.js';
-import type { KeyRange, ListRangeRequest } from '../../../api/index.js';
-import { fail } from '../../../api/result.js';
-import type { RequestHead } from '../data/route.js';
+import { boundedRange } from '../../../api/data/key-range.ts';
+import type { KeyRange, ListRangeRequest } from '../../../api/index.ts';
+import { fail } from '../../../api/result.ts';
+import type { RequestHead } from '../data/route.ts';
 import {
   encodingParameter,
   flagParameter,
@@ -12,10 +12,10 @@ import {
   type Query,
   textParameter,
   withoutEmpty,
-} from '../server/query.js';
-import { keyParameter, MAX_BOUND_BYTES } from './key-text.js';
-import { decodeCursor } from './list-cursor.js';
-import { parseReadMode } from './request.js';
+} from '../server/query.ts';
+import { keyParameter, MAX_BOUND_BYTES } from './key-text.ts';
+import { decodeCursor } from './list-cursor.ts';
+import { parseReadMode } from './request.ts';
 
 export const LIMIT_DEFAULT = 100;
 export const MAX_LIMIT = 1_000;

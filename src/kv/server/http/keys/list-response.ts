@@ -1,13 +1,13 @@
 /** Renders a list page as JSON. A page ends early at 4 MiB, so only a missing `cursor` marks the end of the list. */
 
-import { boundBefore, rangeUpTo } from '../../../api/data/key-range.js';
-import { ByteWriter } from '../../../api/format/byte-writer.js';
-import type { ListedItem, ListOutcome } from '../../../api/index.js';
-import { type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
-import { expiryMember, keyMembers, recordMembers } from './key-text.js';
-import { encodeCursor } from './list-cursor.js';
-import type { ListHead } from './list-request.js';
-import { encodeFingerprint } from './range-fingerprint.js';
+import { boundBefore, rangeUpTo } from '../../../api/data/key-range.ts';
+import { ByteWriter } from '../../../api/format/byte-writer.ts';
+import type { ListedItem, ListOutcome } from '../../../api/index.ts';
+import { type HttpResponse, jsonResponse, problemResponse } from '../server/response.ts';
+import { expiryMember, keyMembers, recordMembers } from './key-text.ts';
+import { encodeCursor } from './list-cursor.ts';
+import type { ListHead } from './list-request.ts';
+import { encodeFingerprint } from './range-fingerprint.ts';
 
 const MAX_PAGE_BYTES = 4 * 1_048_576;
 /** The usual size of an item, apart from its key and value. */

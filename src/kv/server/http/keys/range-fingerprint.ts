@@ -4,12 +4,12 @@
  *
  *   fingerprint := version:u8=1 compare    -- see range-codec.ts
  */
-import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
-import { TallyCounter } from '../../../api/data/range-tally.js';
-import { ByteWriter } from '../../../api/format/byte-writer.js';
-import { readRangeCompare, writeRangeCompare } from '../../../api/format/range-codec.js';
-import type { KeyRange, ListItem, RangeCompare } from '../../../api/index.js';
-import { decodeBase64 } from '../../../api/text/base64.js';
+import { ByteReader, DecodeError } from '../../../../raft/byte-reader.ts';
+import { TallyCounter } from '../../../api/data/range-tally.ts';
+import { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { readRangeCompare, writeRangeCompare } from '../../../api/format/range-codec.ts';
+import type { KeyRange, ListItem, RangeCompare } from '../../../api/index.ts';
+import { decodeBase64 } from '../../../api/text/base64.ts';
 
 const VERSION = 1;
 

@@ -1,18 +1,18 @@
 /** The routes of `/v1/kv`, which list and delete ranges of keys. */
 import * as z from 'zod';
-import { component, integerIn, named } from '../../../api/admin/schemas.js';
-import { toRead, toWrite } from '../../../api/auth/access.js';
-import { itemSchema } from '../../../api/data/ops.js';
-import { RANGE_LEVEL } from '../../../api/data/range-tally.js';
-import type { ListOutcome } from '../../../api/index.js';
-import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.js';
-import { fail } from '../../../api/result.js';
-import { type DataRoute, defineRoute } from '../data/route.js';
-import { enc, json, READ_QUERY } from '../server/openapi-parts.js';
-import { conditionHeader } from '../server/request-headers.js';
-import { jsonResponse, problemResponse } from '../server/response.js';
-import { LIMIT_DEFAULT, MAX_LIMIT, parseBounds, parseList } from './list-request.js';
-import { renderListOutcome } from './list-response.js';
+import { component, integerIn, named } from '../../../api/admin/schemas.ts';
+import { toRead, toWrite } from '../../../api/auth/access.ts';
+import { itemSchema } from '../../../api/data/ops.ts';
+import { RANGE_LEVEL } from '../../../api/data/range-tally.ts';
+import type { ListOutcome } from '../../../api/index.ts';
+import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.ts';
+import { fail } from '../../../api/result.ts';
+import { type DataRoute, defineRoute } from '../data/route.ts';
+import { enc, json, READ_QUERY } from '../server/openapi-parts.ts';
+import { conditionHeader } from '../server/request-headers.ts';
+import { jsonResponse, problemResponse } from '../server/response.ts';
+import { LIMIT_DEFAULT, MAX_LIMIT, parseBounds, parseList } from './list-request.ts';
+import { renderListOutcome } from './list-response.ts';
 
 const text = (description: string) => z.string().optional().describe(description);
 

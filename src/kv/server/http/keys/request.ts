@@ -1,12 +1,12 @@
 /** Parses the URL and headers of requests to `/v1/kv/{key}`. */
 
-import { logNameFault } from '../../../api/data/log-keys.js';
-import { OP_METHODS } from '../../../api/data/op-traits.js';
-import type { Condition, GetRequest, KvWrite, OpName, ReadMode } from '../../../api/index.js';
-import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
-import { fail, ok } from '../../../api/result.js';
-import { KEY_PREFIX, type RequestHead } from '../data/route.js';
-import { leaseParameter } from '../leases/lease-request.js';
+import { logNameFault } from '../../../api/data/log-keys.ts';
+import { OP_METHODS } from '../../../api/data/op-traits.ts';
+import type { Condition, GetRequest, KvWrite, OpName, ReadMode } from '../../../api/index.ts';
+import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.ts';
+import { fail, ok } from '../../../api/result.ts';
+import { KEY_PREFIX, type RequestHead } from '../data/route.ts';
+import { leaseParameter } from '../leases/lease-request.ts';
 import {
   durationParameter,
   encodingParameter,
@@ -14,12 +14,12 @@ import {
   pathEnd,
   type Query,
   textParameter,
-} from '../server/query.js';
-import { headerText, parseCondition, parseContentType, parseIdempotencyKey } from '../server/request-headers.js';
-import { type ExpiringWrite, type Lifetime, parseExpiry } from './expiry.js';
-import { withIdempotency } from './fingerprint.js';
-import { INCREMENT_FIELDS, type IncrementInput, parseIncrement } from './increment.js';
-import { decodeKey, type KeyDecoding } from './key-text.js';
+} from '../server/query.ts';
+import { headerText, parseCondition, parseContentType, parseIdempotencyKey } from '../server/request-headers.ts';
+import { type ExpiringWrite, type Lifetime, parseExpiry } from './expiry.ts';
+import { withIdempotency } from './fingerprint.ts';
+import { INCREMENT_FIELDS, type IncrementInput, parseIncrement } from './increment.ts';
+import { decodeKey, type KeyDecoding } from './key-text.ts';
 
 const KEY_LITERAL = { plusIsSpace: false, base64url: false, what: 'the key', bytesMax: MAX_KEY_BYTES };
 const KEY_BASE64URL = { ...KEY_LITERAL, base64url: true };

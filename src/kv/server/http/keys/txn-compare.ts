@@ -1,16 +1,16 @@
 /** The comparisons of a transaction: their JSON form, and its conversion to comparisons of keys and of ranges. */
 import * as z from 'zod';
-import { named } from '../../../api/admin/schemas.js';
-import { boundedRange } from '../../../api/data/key-range.js';
-import { keyFields, revisionInput, valueFields } from '../../../api/data/ops.js';
-import { keysInRanges } from '../../../api/data/range-tally.js';
-import type { Compare, RangeCompare } from '../../../api/index.js';
-import { MAX_TXN_RANGE_KEYS, MAX_TXN_RANGES } from '../../../api/limits/cluster-limits.js';
-import { fail, ok, type Result } from '../../../api/result.js';
-import { decodeText } from '../../../api/text/base64.js';
-import { parseKey, parseValue } from '../data/ops.js';
-import { MAX_BOUND_BYTES } from './key-text.js';
-import { decodeFingerprint } from './range-fingerprint.js';
+import { named } from '../../../api/admin/schemas.ts';
+import { boundedRange } from '../../../api/data/key-range.ts';
+import { keyFields, revisionInput, valueFields } from '../../../api/data/ops.ts';
+import { keysInRanges } from '../../../api/data/range-tally.ts';
+import type { Compare, RangeCompare } from '../../../api/index.ts';
+import { MAX_TXN_RANGE_KEYS, MAX_TXN_RANGES } from '../../../api/limits/cluster-limits.ts';
+import { fail, ok, type Result } from '../../../api/result.ts';
+import { decodeText } from '../../../api/text/base64.ts';
+import { parseKey, parseValue } from '../data/ops.ts';
+import { MAX_BOUND_BYTES } from './key-text.ts';
+import { decodeFingerprint } from './range-fingerprint.ts';
 
 const bound = (description: string) => z.string().optional().describe(description);
 

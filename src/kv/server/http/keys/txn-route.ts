@@ -1,13 +1,13 @@
 /** The route `/v1/txn`: comparisons and two branches of operations, applied atomically across shards. */
 import * as z from 'zod';
-import { hashTagEnd } from '../../../../shardctrl/model/slots.js';
-import { boundedArray, component, named } from '../../../api/admin/schemas.js';
-import { type Requirement, toRead, toRun } from '../../../api/auth/access.js';
-import { isReadOnly } from '../../../api/data/keys.js';
-import { opResultSchema, opSchema } from '../../../api/data/ops.js';
-import { keysInRanges, RANGE_LEVEL } from '../../../api/data/range-tally.js';
-import type { KvOutcome, KvRequest, Op, TxnOutcome, TxnRequest } from '../../../api/index.js';
-import { READ_COPIES, UNLIMITED } from '../../../api/limits/allowance.js';
+import { hashTagEnd } from '../../../../shardctrl/model/slots.ts';
+import { boundedArray, component, named } from '../../../api/admin/schemas.ts';
+import { type Requirement, toRead, toRun } from '../../../api/auth/access.ts';
+import { isReadOnly } from '../../../api/data/keys.ts';
+import { opResultSchema, opSchema } from '../../../api/data/ops.ts';
+import { keysInRanges, RANGE_LEVEL } from '../../../api/data/range-tally.ts';
+import type { KvOutcome, KvRequest, Op, TxnOutcome, TxnRequest } from '../../../api/index.ts';
+import { READ_COPIES, UNLIMITED } from '../../../api/limits/allowance.ts';
 import {
   MAX_NARROW_TXN_KEYS,
   MAX_TXN_JSON_VALUES,
@@ -15,17 +15,17 @@ import {
   MAX_TXN_LIST_LENGTH,
   MAX_TXN_RESULT_BYTES,
   txnRecordedBytesMax,
-} from '../../../api/limits/cluster-limits.js';
-import { fail, ok, type Result } from '../../../api/result.js';
-import { parseOps, renderResult } from '../data/ops.js';
-import { defineRoute } from '../data/route.js';
-import { waitForRoom } from '../data/wait-for-room.js';
-import { IDEMPOTENCY_HEADER, json } from '../server/openapi-parts.js';
-import { conditionHeader, parseIdempotencyKey } from '../server/request-headers.js';
-import { jsonResponse, problemResponse } from '../server/response.js';
-import { txnFingerprint } from './fingerprint.js';
-import { MAX_LIMIT } from './list-request.js';
-import { compareSchema, parseCompares } from './txn-compare.js';
+} from '../../../api/limits/cluster-limits.ts';
+import { fail, ok, type Result } from '../../../api/result.ts';
+import { parseOps, renderResult } from '../data/ops.ts';
+import { defineRoute } from '../data/route.ts';
+import { waitForRoom } from '../data/wait-for-room.ts';
+import { IDEMPOTENCY_HEADER, json } from '../server/openapi-parts.ts';
+import { conditionHeader, parseIdempotencyKey } from '../server/request-headers.ts';
+import { jsonResponse, problemResponse } from '../server/response.ts';
+import { txnFingerprint } from './fingerprint.ts';
+import { MAX_LIMIT } from './list-request.ts';
+import { compareSchema, parseCompares } from './txn-compare.ts';
 
 /** See `reservationFor`. */
 const FEW_KEYS = 8;

@@ -1,17 +1,17 @@
 /** `GET /v1/watch`: streams the changes of a key or prefix as server-sent events (HTML Standard, section 9.2). */
 
 import * as z from 'zod';
-import { toRead } from '../../../api/auth/access.js';
-import { rangeOf } from '../../../api/data/key-range.js';
-import type { WatchEvent, WatchFilter, WatchRequest } from '../../../api/index.js';
-import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
-import { fail, ok } from '../../../api/result.js';
-import { defineRoute } from '../data/route.js';
-import { enc, json } from '../server/openapi-parts.js';
-import { encodingParameter, flagParameter, type Parsed, type Query, textParameter } from '../server/query.js';
-import { headerText } from '../server/request-headers.js';
-import { epochText, escapeInJson, problemJson, problemResponse } from '../server/response.js';
-import { keyMembers, keyParameter, recordMembers } from './key-text.js';
+import { toRead } from '../../../api/auth/access.ts';
+import { rangeOf } from '../../../api/data/key-range.ts';
+import type { WatchEvent, WatchFilter, WatchRequest } from '../../../api/index.ts';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.ts';
+import { fail, ok } from '../../../api/result.ts';
+import { defineRoute } from '../data/route.ts';
+import { enc, json } from '../server/openapi-parts.ts';
+import { encodingParameter, flagParameter, type Parsed, type Query, textParameter } from '../server/query.ts';
+import { headerText } from '../server/request-headers.ts';
+import { epochText, escapeInJson, problemJson, problemResponse } from '../server/response.ts';
+import { keyMembers, keyParameter, recordMembers } from './key-text.ts';
 
 /** An event stream is always UTF-8, but without the charset, Python's `requests` decodes any text type as Latin-1. */
 const EVENT_STREAM = 'text/event-stream; charset=utf-8';

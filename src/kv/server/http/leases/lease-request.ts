@@ -1,12 +1,12 @@
 /** What the routes that name a lease have in common. */
 
-import { LEASE_ID_TEXT, leaseName, leaseNotFound } from '../../../api/data/leases.js';
-import type { KvService } from '../../../api/index.js';
-import { type Failure, fail, ok, type Result } from '../../../api/result.js';
-import type { RequestHead, RouteCall } from '../data/route.js';
-import { type Parsed, textParameter } from '../server/query.js';
-import { conditionHeader, type RequestHeaders } from '../server/request-headers.js';
-import { jsonResponse, problemResponse } from '../server/response.js';
+import { LEASE_ID_TEXT, leaseName, leaseNotFound } from '../../../api/data/leases.ts';
+import type { KvService } from '../../../api/index.ts';
+import { type Failure, fail, ok, type Result } from '../../../api/result.ts';
+import type { RequestHead, RouteCall } from '../data/route.ts';
+import { type Parsed, textParameter } from '../server/query.ts';
+import { conditionHeader, type RequestHeaders } from '../server/request-headers.ts';
+import { jsonResponse, problemResponse } from '../server/response.ts';
 
 /** Returns the name of the caller's lease with this id. Ids are opaque, so a malformed one is merely unknown. */
 export function parseLease(id: string, scope: string): Result<string> {

@@ -1,16 +1,16 @@
 /** The routes of `/v1/leases`. */
 import { isUtf8 } from 'node:buffer';
 import * as z from 'zod';
-import { component, keyEncoding } from '../../../api/admin/schemas.js';
-import { leaseIdOf, leaseTtlMs } from '../../../api/data/leases.js';
-import { MAX_DURATION_MS, MAX_KEY_BYTES, MIN_LEASE_TTL_MS } from '../../../api/limits/cluster-limits.js';
-import { fail, ok, type Result } from '../../../api/result.js';
-import { DURATION_PATTERN, DURATION_RULE, formatDuration, parseDuration } from '../../../api/text/duration.js';
-import { defineRoute, LEASE_PATH, LEASE_PREFIX, type RequestHead } from '../data/route.js';
-import { keyParameter } from '../keys/key-text.js';
-import { enc, json } from '../server/openapi-parts.js';
-import { encodingParameter } from '../server/query.js';
-import { parseLease, rejectConditions, respondWith } from './lease-request.js';
+import { component, keyEncoding } from '../../../api/admin/schemas.ts';
+import { leaseIdOf, leaseTtlMs } from '../../../api/data/leases.ts';
+import { MAX_DURATION_MS, MAX_KEY_BYTES, MIN_LEASE_TTL_MS } from '../../../api/limits/cluster-limits.ts';
+import { fail, ok, type Result } from '../../../api/result.ts';
+import { DURATION_PATTERN, DURATION_RULE, formatDuration, parseDuration } from '../../../api/text/duration.ts';
+import { defineRoute, LEASE_PATH, LEASE_PREFIX, type RequestHead } from '../data/route.ts';
+import { keyParameter } from '../keys/key-text.ts';
+import { enc, json } from '../server/openapi-parts.ts';
+import { encodingParameter } from '../server/query.ts';
+import { parseLease, rejectConditions, respondWith } from './lease-request.ts';
 
 const ttl = z.string().regex(DURATION_PATTERN, DURATION_RULE).describe('From 1s to 36500d');
 const lease = component('Lease', { id: z.string(), ttl });

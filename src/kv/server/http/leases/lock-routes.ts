@@ -1,18 +1,18 @@
 /** The routes of `/v1/locks/{name}`. */
 import * as z from 'zod';
-import { component } from '../../../api/admin/schemas.js';
-import { toRead, toWrite } from '../../../api/auth/access.js';
-import { revision } from '../../../api/data/ops.js';
-import type { LockTarget } from '../../../api/index.js';
-import { MAX_LOCK_HOLDER_BYTES, MAX_LOCK_WAIT_MS } from '../../../api/limits/cluster-limits.js';
-import { fail, ok } from '../../../api/result.js';
-import { defineRoute, LOCK_PATH, LOCK_PREFIX, type RequestHead } from '../data/route.js';
-import { releaseFingerprint } from '../keys/fingerprint.js';
-import { parsePathKey } from '../keys/request.js';
-import { duration, enc, IDEMPOTENCY_HEADER, json } from '../server/openapi-parts.js';
-import { durationParameter, flagParameter, type Parsed, textParameter } from '../server/query.js';
-import { parseIdempotencyKey } from '../server/request-headers.js';
-import { leaseParameter, rejectConditions, respondWith } from './lease-request.js';
+import { component } from '../../../api/admin/schemas.ts';
+import { toRead, toWrite } from '../../../api/auth/access.ts';
+import { revision } from '../../../api/data/ops.ts';
+import type { LockTarget } from '../../../api/index.ts';
+import { MAX_LOCK_HOLDER_BYTES, MAX_LOCK_WAIT_MS } from '../../../api/limits/cluster-limits.ts';
+import { fail, ok } from '../../../api/result.ts';
+import { defineRoute, LOCK_PATH, LOCK_PREFIX, type RequestHead } from '../data/route.ts';
+import { releaseFingerprint } from '../keys/fingerprint.ts';
+import { parsePathKey } from '../keys/request.ts';
+import { duration, enc, IDEMPOTENCY_HEADER, json } from '../server/openapi-parts.ts';
+import { durationParameter, flagParameter, type Parsed, textParameter } from '../server/query.ts';
+import { parseIdempotencyKey } from '../server/request-headers.ts';
+import { leaseParameter, rejectConditions, respondWith } from './lease-request.ts';
 
 const token = revision.describe("The fencing token, which is the revision of the lock's key");
 const acquired = component('Acquired', { token });

@@ -5,11 +5,11 @@
  * A body completes as soon as `Content-Length` bytes have arrived, one event loop iteration before the `end` event.
  */
 import type { IncomingMessage } from 'node:http';
-import type { ApiError } from '../../../api/index.js';
-import { UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
-import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.js';
-import type { Claim, PoolReservation } from '../../admission/byte-pool.js';
-import { EMPTY_BODY } from './response.js';
+import type { ApiError } from '../../../api/index.ts';
+import { UNCOUNTED_BYTES } from '../../../api/limits/allowance.ts';
+import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.ts';
+import type { Claim, PoolReservation } from '../../admission/byte-pool.ts';
+import { EMPTY_BODY } from './response.ts';
 
 /** An upload has made progress when this much more has arrived. */
 const PROGRESS_BYTES = 16_384;

@@ -5,7 +5,7 @@
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import { isIP } from 'node:net';
-import type { CorsPolicy } from './cors.js';
+import type { CorsPolicy } from './cors.ts';
 
 /** Request destinations (Fetch standard, section 2.2.5) that run no code. Documents are sandboxed by the response. */
 const PASSIVE_DESTINATIONS = new Set(['empty', 'document', 'iframe', 'image', 'audio', 'video', 'track', 'json']);

@@ -1,6 +1,6 @@
 /** Tells the work of a request that nobody needs it any more: its client has gone, or has lost its access. */
-import type { Caller, Requirement } from '../../../api/auth/access.js';
-import type { ApiError } from '../../../api/index.js';
+import type { Caller, Requirement } from '../../../api/auth/access.ts';
+import type { ApiError } from '../../../api/index.ts';
 
 export class Cancellation {
   readonly #caller: Caller;

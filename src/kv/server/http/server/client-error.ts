@@ -1,15 +1,15 @@
 /** Responds to malformed, oversized and timed-out HTTP messages with a problem document, then closes the connection. */
 import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
-import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
-import { connectionOf } from './connection.js';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.ts';
+import { connectionOf } from './connection.ts';
 import {
   type HttpResponse,
   methodNotAllowed,
   type ProblemOptions,
   problemResponse,
   rejectionResponse,
-} from './response.js';
+} from './response.ts';
 
 /** The error passed to the server's `clientError` event. */
 interface ParserError extends Error {

@@ -12,14 +12,14 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import { closeAfter, type HttpParser, isConnected, takeHttpParser } from '../../../../node-internals.js';
-import { UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
-import { Claim, type PoolReservation, STALLED_MS } from '../../admission/byte-pool.js';
-import { type Client, RequestClaim } from '../../admission/clients.js';
-import { IDLE_MS } from '../../admission/connection-limit.js';
-import type { PauseGuard } from '../../admission/pause-guard.js';
-import { declaredLength } from './body-reader.js';
-import { RequestSlicer, SLICE_BYTES } from './request-slicer.js';
+import { closeAfter, type HttpParser, isConnected, takeHttpParser } from '../../../../node-internals.ts';
+import { UNCOUNTED_BYTES } from '../../../api/limits/allowance.ts';
+import { Claim, type PoolReservation, STALLED_MS } from '../../admission/byte-pool.ts';
+import { type Client, RequestClaim } from '../../admission/clients.ts';
+import { IDLE_MS } from '../../admission/connection-limit.ts';
+import type { PauseGuard } from '../../admission/pause-guard.ts';
+import { declaredLength } from './body-reader.ts';
+import { RequestSlicer, SLICE_BYTES } from './request-slicer.ts';
 
 /**
  * How long a request may go on after its client's input has ended. A client that has gone looks the same as one that

@@ -4,8 +4,8 @@
  */
 import type { Server } from 'node:http';
 import type { Socket } from 'node:net';
-import { stopAccepting } from '../../../../node-internals.js';
-import { connectionOf } from './connection.js';
+import { stopAccepting } from '../../../../node-internals.ts';
+import { connectionOf } from './connection.ts';
 
 export class Connections {
   readonly #server: Server;

@@ -3,7 +3,7 @@
  * are never allowed, so `*` is a valid origin.
  */
 import type { IncomingMessage } from 'node:http';
-import { epochText, type HttpResponse } from './response.js';
+import { epochText, type HttpResponse } from './response.ts';
 
 const EXPOSED = [
   'ETag',

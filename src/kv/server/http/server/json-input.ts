@@ -1,10 +1,10 @@
 /** Parses JSON request bodies and validates input against schemas, with errors that name the field. */
 import * as z from 'zod';
-import type { ErrorCode } from '../../../api/errors.js';
-import { MAX_JSON_VALUES } from '../../../api/limits/cluster-limits.js';
-import { exceededJsonLimit } from '../../../api/limits/json-shape.js';
-import { fail, ok, type Result } from '../../../api/result.js';
-import { decodeUtf8 } from '../../../api/text/utf8.js';
+import type { ErrorCode } from '../../../api/errors.ts';
+import { MAX_JSON_VALUES } from '../../../api/limits/cluster-limits.ts';
+import { exceededJsonLimit } from '../../../api/limits/json-shape.ts';
+import { fail, ok, type Result } from '../../../api/result.ts';
+import { decodeUtf8 } from '../../../api/text/utf8.ts';
 
 /** Error messages are truncated, because they quote input such as the names of unknown fields. */
 const MAX_DETAIL_CHARS = 1_000;

@@ -1,11 +1,11 @@
 /** Builders for the parameters and responses of the OpenAPI document. */
 import * as z from 'zod';
-import { binary, named } from '../../../api/admin/schemas.js';
-import { problemSchema } from '../../../api/data/ops.js';
-import { ERRORS, type ErrorCode } from '../../../api/errors.js';
-import { IDEMPOTENCY_KEY } from '../../../api/limits/cluster-limits.js';
-import { DURATION_PATTERN } from '../../../api/text/duration.js';
-import { jsonSchema } from './openapi-schemas.js';
+import { binary, named } from '../../../api/admin/schemas.ts';
+import { problemSchema } from '../../../api/data/ops.ts';
+import { ERRORS, type ErrorCode } from '../../../api/errors.ts';
+import { IDEMPOTENCY_KEY } from '../../../api/limits/cluster-limits.ts';
+import { DURATION_PATTERN } from '../../../api/text/duration.ts';
+import { jsonSchema } from './openapi-schemas.ts';
 
 /** An OpenAPI operation object, with its place in the document. */
 export interface Operation {

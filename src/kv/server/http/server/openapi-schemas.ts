@@ -1,6 +1,6 @@
 /** Converts schemas to the JSON Schema of the OpenAPI document, in a form from which generators make usable clients. */
 import * as z from 'zod';
-import { components } from '../../../api/admin/schemas.js';
+import { components } from '../../../api/admin/schemas.ts';
 
 type JsonSchema = z.core.JSONSchema.BaseSchema;
 

@@ -2,11 +2,11 @@
  * Parses query strings. Unknown and repeated parameters are rejected: ignoring a misspelled `tll=5s` would store a key
  * that never expires.
  */
-import { REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
-import { fail } from '../../../api/result.js';
-import { DURATION_RULE, parseDuration } from '../../../api/text/duration.js';
-import { decodePercent } from './percent.js';
-import type { Rejection } from './response.js';
+import { REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.ts';
+import { fail } from '../../../api/result.ts';
+import { DURATION_RULE, parseDuration } from '../../../api/text/duration.ts';
+import { decodePercent } from './percent.ts';
+import type { Rejection } from './response.ts';
 
 const MAX_TIMEOUT_MS = 60_000;
 

@@ -1,10 +1,10 @@
 /** Parses request headers: conditions, idempotency key, content type, cluster and request id. */
 
-import type { Condition } from '../../../api/data/keys.js';
-import { CONTENT_TYPE, IDEMPOTENCY_KEY } from '../../../api/limits/cluster-limits.js';
-import { type ApiError, fail } from '../../../api/result.js';
-import type { Parsed } from './query.js';
-import type { Rejection } from './response.js';
+import type { Condition } from '../../../api/data/keys.ts';
+import { CONTENT_TYPE, IDEMPOTENCY_KEY } from '../../../api/limits/cluster-limits.ts';
+import { type ApiError, fail } from '../../../api/result.ts';
+import type { Parsed } from './query.ts';
+import type { Rejection } from './response.ts';
 
 /** Headers by lower-case name, as in `http.IncomingHttpHeaders`. */
 export type RequestHeaders = Readonly<Record<string, string | readonly string[] | undefined>>;

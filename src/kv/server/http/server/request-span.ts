@@ -1,6 +1,6 @@
 /** Gives API requests a server span, following the OpenTelemetry conventions except for the URL, which holds keys. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Span, Tracer } from '../../../api/telemetry/tracing.js';
+import type { Span, Tracer } from '../../../api/telemetry/tracing.ts';
 
 const TRACEPARENT = /^[\da-f]{2}-([\da-f]{32})-[\da-f]{16}-[\da-f]{2}/;
 

@@ -5,19 +5,19 @@
  * of the cluster and would flood the log during an outage, so only one slow request a minute is logged at info.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { keepsAlive } from '../../../../node-internals.js';
-import { withoutTokens } from '../../../api/auth/token.js';
-import type { ErrorCode } from '../../../api/errors.js';
-import { UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
-import type { ApiMetrics, ApiOperation, RequestLog } from '../../../api/telemetry/request-observers.js';
-import type { ConnectionDrain } from '../../admission/connection-drain.js';
-import { declaredLength, expectsContinue } from './body-reader.js';
-import { claimOf } from './connection.js';
-import type { CorsPolicy } from './cors.js';
-import { requestIdOf } from './request-headers.js';
-import { traceIdOf } from './request-span.js';
-import type { HttpResponse, ResponseStream } from './response.js';
-import { BodyWriter } from './response-stream.js';
+import { keepsAlive } from '../../../../node-internals.ts';
+import { withoutTokens } from '../../../api/auth/token.ts';
+import type { ErrorCode } from '../../../api/errors.ts';
+import { UNCOUNTED_BYTES } from '../../../api/limits/allowance.ts';
+import type { ApiMetrics, ApiOperation, RequestLog } from '../../../api/telemetry/request-observers.ts';
+import type { ConnectionDrain } from '../../admission/connection-drain.ts';
+import { declaredLength, expectsContinue } from './body-reader.ts';
+import { claimOf } from './connection.ts';
+import type { CorsPolicy } from './cors.ts';
+import { requestIdOf } from './request-headers.ts';
+import { traceIdOf } from './request-span.ts';
+import type { HttpResponse, ResponseStream } from './response.ts';
+import { BodyWriter } from './response-stream.ts';
 
 /**
  * Closes a connection that is idle, or whose response is not read. Longer than any request timeout, and than the idle

@@ -1,9 +1,9 @@
 /** Writes large and streamed response bodies at the pace of the client, and accounts for what it has not read. */
 import type { ServerResponse } from 'node:http';
-import type { Reservation } from '../../../api/limits/allowance.js';
-import { BYTES_PER_MS, type Claim, STALLED_MS } from '../../admission/byte-pool.js';
-import { connectionOf, isClientGone } from './connection.js';
-import type { ResponseStream } from './response.js';
+import type { Reservation } from '../../../api/limits/allowance.ts';
+import { BYTES_PER_MS, type Claim, STALLED_MS } from '../../admission/byte-pool.ts';
+import { connectionOf, isClientGone } from './connection.ts';
+import type { ResponseStream } from './response.ts';
 
 /** Bodies are written in slices, because TLS copies each write whole and progress shows only when one completes. */
 const SLICE_BYTES = 65_536;

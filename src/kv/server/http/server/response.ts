@@ -1,7 +1,7 @@
 /** Builds JSON and error responses as plain data, so that real sockets and simulated clients receive the same bytes. */
 
-import { ERRORS } from '../../../api/errors.js';
-import type { ApiError, Failure } from '../../../api/index.js';
+import { ERRORS } from '../../../api/errors.ts';
+import type { ApiError, Failure } from '../../../api/index.ts';
 
 export interface HttpResponse {
   readonly status: number;

@@ -3,7 +3,7 @@
  * Otherwise level 0 grows to 12 tables, and all writes stop until the levels below have drained. That can take a minute.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Db } from '../level-binding.js';
+import type { Db } from '../level-binding.ts';
 
 /** LevelDB's compaction trigger for level 0. */
 const LEVEL0_TABLES = 4;

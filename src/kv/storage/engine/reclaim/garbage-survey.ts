@@ -3,8 +3,8 @@
  * which for deletions is tiny, and frees old tables only at the end. Ranges are therefore a small part of the database.
  */
 
-import type { LiveTable } from '../level-binding.js';
-import { SENTINEL_KEY } from '../level-range.js';
+import type { LiveTable } from '../level-binding.ts';
+import { SENTINEL_KEY } from '../level-range.ts';
 
 const RANGE_BYTES = 16 * 1024 * 1024;
 /** The limits of a long range: in bytes, as a share of the database, and as a share of the free disk space. */

@@ -7,13 +7,13 @@
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { statVolume } from '../../../../file-system.js';
-import type { EngineOp, ReclaimOutcome, StateEngine, ThrottledJob } from '../../../../raft/index.js';
-import { EngineCorruptError } from '../errors.js';
-import { type Db, type LiveTable, liveTables } from '../level-binding.js';
-import { compactAndYield, isBehind } from './compaction-backlog.js';
-import { type GarbageSample, longRangeBytes, surveyRanges } from './garbage-survey.js';
-import { sampleTable } from './table-sample.js';
+import { statVolume } from '../../../../file-system.ts';
+import type { EngineOp, ReclaimOutcome, StateEngine, ThrottledJob } from '../../../../raft/index.ts';
+import { EngineCorruptError } from '../errors.ts';
+import { type Db, type LiveTable, liveTables } from '../level-binding.ts';
+import { compactAndYield, isBehind } from './compaction-backlog.ts';
+import { type GarbageSample, longRangeBytes, surveyRanges } from './garbage-survey.ts';
+import { sampleTable } from './table-sample.ts';
 
 const MIB = 1024 * 1024;
 /** LevelDB's default size of a table. A larger table gets proportionally more samples. */

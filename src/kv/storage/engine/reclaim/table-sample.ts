@@ -1,6 +1,6 @@
 /** Reads rows at evenly spread byte positions of a LevelDB table, including tombstones and superseded versions. */
 import { open } from 'node:fs/promises';
-import { readAt } from '../recovery/manifest.js';
+import { readAt } from '../recovery/manifest.ts';
 import {
   entriesIn,
   FOOTER_BYTES,
@@ -8,7 +8,7 @@ import {
   handlesIn,
   KEY_TRAILER_BYTES,
   readFooter,
-} from '../recovery/table-format.js';
+} from '../recovery/table-format.ts';
 
 /** Its multiples, modulo 1, are evenly spread but have no period that could match a pattern in the keys. */
 const GOLDEN_RATIO = (1 + Math.sqrt(5)) / 2;

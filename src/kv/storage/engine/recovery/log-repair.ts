@@ -14,10 +14,9 @@
  */
 import { readFile, truncate, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
-import { syncDirectory, syncFile } from '../../../../file-system.js';
-import { freeBuffer } from '../../../../raft/index.js';
-import type { LevelManifest } from './manifest.js';
-import { walkRecords } from './record-format.js';
+import { syncDirectory, syncFile } from '../../../../file-system.ts';
+import type { LevelManifest } from './manifest.ts';
+import { walkRecords } from './record-format.ts';
 
 export const BATCH_HEADER_BYTES = 12;
 
@@ -102,7 +101,8 @@ export async function repairLevelLogs(
     const file = await readFile(join(directory, name));
     const { end, broken } = walkRecords(file, (batch) => sequence.accept(batch));
     const fileBytes = file.length;
-    freeBuffer(file);
+    // Frees the memory without waiting for a garbage collection. A small file is a part of a shared buffer.
+    if (fileBytes === file.buffer.byteLength) file.buffer.transfer(0);
     // A rotated log is never empty. If this one is, the start of the next cannot be validated.
     const lostStart = !sequence.started && i < logs.length - 1;
     if (broken === null && !lostStart) continue;

@@ -6,9 +6,9 @@
  */
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { renamePath, syncDirectory } from '../../../../file-system.js';
-import { COMPARATOR, type LevelManifest } from './manifest.js';
-import { encodeRecord } from './record-format.js';
+import { renamePath, syncDirectory } from '../../../../file-system.ts';
+import { COMPARATOR, type LevelManifest } from './manifest.ts';
+import { encodeRecord } from './record-format.ts';
 
 /** Enough for 200,000 live tables, or 400 GiB. */
 const REWRITE_BYTES = 16 * 1024 * 1024;

@@ -21,9 +21,9 @@
 import { readFileSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
-import { ByteReader } from '../../../../raft/byte-reader.js';
-import { LevelFileError } from '../errors.js';
-import { BLOCK_BYTES, blockStart, hasRecordAfter, RecordWalker } from './record-format.js';
+import { ByteReader } from '../../../../raft/byte-reader.ts';
+import { LevelFileError } from '../errors.ts';
+import { BLOCK_BYTES, blockStart, hasRecordAfter, RecordWalker } from './record-format.ts';
 
 export const COMPARATOR = 'leveldb.BytewiseComparator';
 /**

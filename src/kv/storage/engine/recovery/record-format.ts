@@ -10,7 +10,7 @@
  *
  * A logical record is one FULL, or FIRST MIDDLE* LAST over several blocks.
  */
-import { crc32c } from '../../../../crc.js';
+import { crc32c } from 'node:zlib';
 
 export const BLOCK_BYTES = 32 * 1024;
 const HEADER_BYTES = 7;

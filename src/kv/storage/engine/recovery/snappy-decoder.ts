@@ -4,7 +4,7 @@
  *   block    := length varint, element*
  *   element  := literal | copy, told apart by the low two bits of the first byte
  */
-import { ByteReader } from '../../../../raft/byte-reader.js';
+import { ByteReader } from '../../../../raft/byte-reader.ts';
 
 /** The number of bytes after a copy's first byte, by its kind. */
 const OFFSET_BYTES = [0, 1, 2, 4];

@@ -5,9 +5,9 @@
 import { writeFileSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { basename, join } from 'node:path';
-import type { TableFile } from '../compression-ratio.js';
-import { isFileFault, LevelFileError } from '../errors.js';
-import type { LevelManifest } from './manifest.js';
+import type { TableFile } from '../compression-ratio.ts';
+import { isFileFault, LevelFileError } from '../errors.ts';
+import type { LevelManifest } from './manifest.ts';
 import {
   checkBlock,
   checkRows,
@@ -17,7 +17,7 @@ import {
   type RowCheck,
   readFooter,
   tableName,
-} from './table-format.js';
+} from './table-format.ts';
 
 const READ_BYTES = 256 * 1024;
 /** Leaves one of libuv's default four threads to an application that embeds the node. */

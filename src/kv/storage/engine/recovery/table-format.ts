@@ -9,9 +9,9 @@
  *   entry    := shared varint, rest varint, valueLength varint, key bytes (rest), value
  */
 
-import { ByteReader } from '../../../../raft/byte-reader.js';
-import { maskedCrc } from './record-format.js';
-import { decodeSnappy } from './snappy-decoder.js';
+import { ByteReader } from '../../../../raft/byte-reader.ts';
+import { maskedCrc } from './record-format.ts';
+import { decodeSnappy } from './snappy-decoder.ts';
 
 export const FOOTER_BYTES = 48;
 /** The type and sequence number that follow each key. Type 0 is a tombstone. */

@@ -5,8 +5,8 @@
  */
 import { type FileHandle, open, rm } from 'node:fs/promises';
 import { basename } from 'node:path';
-import type { TableFile } from '../compression-ratio.js';
-import { LevelFileError } from '../errors.js';
+import type { TableFile } from '../compression-ratio.ts';
+import { LevelFileError } from '../errors.ts';
 
 /** Each chunk takes several turns of both event loops, which under load limit the rate more than copying does. */
 const CHUNK_BYTES = 512 * 1024;

@@ -1,7 +1,7 @@
 /** Writes the chunks of chunk-reader.ts to a new directory. They come from the network, so nothing in them is trusted. */
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { TableChecker } from './table-checker.js';
+import type { TableChecker } from './table-checker.ts';
 
 const FILE_NAME = /^(\d{6,15}\.(ldb|log)|MANIFEST-\d{6,15}|CURRENT)$/;
 /** CURRENT, a MANIFEST and the logs. Unlike tables, these can be empty, so the announced size does not limit them. */

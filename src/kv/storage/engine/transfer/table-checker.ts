@@ -5,12 +5,12 @@
 import { once } from 'node:events';
 import { basename } from 'node:path';
 import { parentPort, Worker } from 'node:worker_threads';
-import { lowerPriority } from '../background-priority.js';
-import type { TableFile } from '../compression-ratio.js';
-import { LevelFileError } from '../errors.js';
-import { checkTable } from '../recovery/table-check.js';
-import type { RowCheck } from '../recovery/table-format.js';
-import { SerialQueue } from '../serial-queue.js';
+import { lowerPriority } from '../background-priority.ts';
+import type { TableFile } from '../compression-ratio.ts';
+import { LevelFileError } from '../errors.ts';
+import { checkTable } from '../recovery/table-check.ts';
+import type { RowCheck } from '../recovery/table-format.ts';
+import { SerialQueue } from '../serial-queue.ts';
 
 const IDLE_MS = 10_000;
 /** The worker keeps few objects alive, so a larger young generation would only add resident memory. */

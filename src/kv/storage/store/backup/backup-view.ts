@@ -4,26 +4,26 @@
  *
  *   cursor := (empty) | 0x00 write_number:u32be | the next row key
  */
-import type { EngineRow, EngineSnapshot, ViewableRows, Work } from '../../../../raft/index.js';
-import { containsSlot, NO_SLOTS, type SlotRanges, type SlotTotals } from '../../../../shardctrl/index.js';
-import { isReserved, RESERVED_START } from '../../../api/data/reserved-keys.js';
-import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
-import { addHash, subtractHash } from '../../../api/format/digest.js';
-import { idempotencyFault, parseIdempotencyId } from '../../../api/format/idempotency-codec.js';
+import type { EngineRow, EngineSnapshot, ViewableRows, Work } from '../../../../raft/index.ts';
+import { containsSlot, NO_SLOTS, type SlotRanges, type SlotTotals } from '../../../../shardctrl/index.ts';
+import { isReserved, RESERVED_START } from '../../../api/data/reserved-keys.ts';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
+import { addHash, subtractHash } from '../../../api/format/digest.ts';
+import { idempotencyFault, parseIdempotencyId } from '../../../api/format/idempotency-codec.ts';
 import {
   encodeKeyRecord,
   encodePageRecord,
   encodeRemoval,
   PageKind,
   type PageRecord,
-} from '../../../api/format/page-codec.js';
-import { hashRecord, recordFault, slotOf } from '../../../api/format/record-codec.js';
-import { idOfIdempotencyRow, keyAfter, keyOfRecord, recordKey, Table, tableStart } from '../format/key-layout.js';
-import { asTotals, copySlotArrays, sumSlots } from '../format/slot-totals.js';
-import { lockName } from '../format/txn-keys.js';
-import type { StoreState } from '../state/store-state.js';
-import type { Commit } from '../txn/participant-commands.js';
-import { rowChange, type UnfinishedWrite, unfinishedWrites } from './unfinished-writes.js';
+} from '../../../api/format/page-codec.ts';
+import { hashRecord, recordFault, slotOf } from '../../../api/format/record-codec.ts';
+import { idOfIdempotencyRow, keyAfter, keyOfRecord, recordKey, Table, tableStart } from '../format/key-layout.ts';
+import { asTotals, copySlotArrays, sumSlots } from '../format/slot-totals.ts';
+import { lockName } from '../format/txn-keys.ts';
+import type { StoreState } from '../state/store-state.ts';
+import type { Commit } from '../txn/participant-commands.ts';
+import { rowChange, type UnfinishedWrite, unfinishedWrites } from './unfinished-writes.ts';
 
 const WRITE_CURSOR_BYTES = 5;
 

@@ -1,16 +1,16 @@
 /** Computes what committed transactions have yet to write on a shard, without changing its state. */
 
-import { asBuffer } from '../../../../raft/byte-reader.js';
-import { slotOfKey } from '../../../../shardctrl/index.js';
-import { hasPrefix } from '../../../api/data/key-range.js';
-import type { WriteCommand } from '../../../api/data/keys.js';
-import { decodeCheckedRecord, encodeRecord } from '../../../api/format/record-codec.js';
-import { applyWrite } from '../commands/apply-write.js';
-import { keysOfOp, lockName } from '../format/txn-keys.js';
-import type { TxnView } from '../state/txn-table.js';
-import { DetachedKey, type DetachedRecords } from '../txn/detached-keys.js';
-import { branchesOf, membersOf } from '../txn/members.js';
-import type { Commit } from '../txn/participant-commands.js';
+import { asBuffer } from '../../../../raft/byte-reader.ts';
+import { slotOfKey } from '../../../../shardctrl/index.ts';
+import { hasPrefix } from '../../../api/data/key-range.ts';
+import type { WriteCommand } from '../../../api/data/keys.ts';
+import { decodeCheckedRecord, encodeRecord } from '../../../api/format/record-codec.ts';
+import { applyWrite } from '../commands/apply-write.ts';
+import { keysOfOp, lockName } from '../format/txn-keys.ts';
+import type { TxnView } from '../state/txn-table.ts';
+import { DetachedKey, type DetachedRecords } from '../txn/detached-keys.ts';
+import { branchesOf, membersOf } from '../txn/members.ts';
+import type { Commit } from '../txn/participant-commands.ts';
 
 export interface UnfinishedWrite {
   readonly key: Buffer;

@@ -3,13 +3,13 @@
  *
  *   payload := earlier:u16 later:u16 value
  */
-import { DecodeError } from '../../../../raft/byte-reader.js';
-import { LEVEL_5 } from '../../../../shardctrl/index.js';
-import { isInt64 } from '../../../api/data/counter.js';
-import type { AppendCommand, KvRecord, WriteResult } from '../../../api/data/keys.js';
-import { entryKey, logNameFault } from '../../../api/data/log-keys.js';
-import { countOf, storeCount } from './incr.js';
-import { defineWrite, expiryTime, type KeyAccess } from './write.js';
+import { DecodeError } from '../../../../raft/byte-reader.ts';
+import { LEVEL_5 } from '../../../../shardctrl/index.ts';
+import { isInt64 } from '../../../api/data/counter.ts';
+import type { AppendCommand, KvRecord, WriteResult } from '../../../api/data/keys.ts';
+import { entryKey, logNameFault } from '../../../api/data/log-keys.ts';
+import { countOf, storeCount } from './incr.ts';
+import { defineWrite, expiryTime, type KeyAccess } from './write.ts';
 
 const VALUE_AT = 4;
 

@@ -1,14 +1,14 @@
 /** Evaluates any kind of write against a key, so that transactions run the same code as single writes. */
-import type { WriteCommand, WriteResult } from '../../../api/data/keys.js';
-import { append } from './append.js';
-import { attach } from './attach.js';
-import { deleteKey } from './delete.js';
-import { incr } from './incr.js';
-import { acquire, releaseKey, withdraw } from './lock-commands.js';
-import { put } from './put.js';
-import { splice } from './splice.js';
-import { touch } from './touch.js';
-import type { KeyAccess, WriteDefinition } from './write.js';
+import type { WriteCommand, WriteResult } from '../../../api/data/keys.ts';
+import { append } from './append.ts';
+import { attach } from './attach.ts';
+import { deleteKey } from './delete.ts';
+import { incr } from './incr.ts';
+import { acquire, releaseKey, withdraw } from './lock-commands.ts';
+import { put } from './put.ts';
+import { splice } from './splice.ts';
+import { touch } from './touch.ts';
+import type { KeyAccess, WriteDefinition } from './write.ts';
 
 export const WRITES: Record<WriteCommand['kind'], WriteDefinition<WriteCommand>> = {
   put,

@@ -2,15 +2,15 @@
  * The `attach` command: adds keys and locks to the members of a lease. It runs in the transaction that writes those
  * keys, which fails as a whole if the lease has ended. A key that names a lease is therefore always among its members.
  */
-import { asBuffer } from '../../../../raft/byte-reader.js';
-import { FIRST_LEVEL } from '../../../../shardctrl/index.js';
-import type { AttachCommand, LeaseMember } from '../../../api/data/keys.js';
-import { leaseIdOf, leaseNotFound } from '../../../api/data/leases.js';
-import { subjectOf } from '../../../api/data/reserved-keys.js';
-import { decodeMembers, encodeMembers } from '../../../api/format/lease-codec.js';
-import { MAX_LEASE_KEYS } from '../../../api/limits/cluster-limits.js';
-import { lockName } from '../format/txn-keys.js';
-import { defineWrite } from './write.js';
+import { asBuffer } from '../../../../raft/byte-reader.ts';
+import { FIRST_LEVEL } from '../../../../shardctrl/index.ts';
+import type { AttachCommand, LeaseMember } from '../../../api/data/keys.ts';
+import { leaseIdOf, leaseNotFound } from '../../../api/data/leases.ts';
+import { subjectOf } from '../../../api/data/reserved-keys.ts';
+import { decodeMembers, encodeMembers } from '../../../api/format/lease-codec.ts';
+import { MAX_LEASE_KEYS } from '../../../api/limits/cluster-limits.ts';
+import { lockName } from '../format/txn-keys.ts';
+import { defineWrite } from './write.ts';
 
 export const attach = defineWrite<AttachCommand>({
   kind: 'attach',

@@ -3,18 +3,18 @@
  *
  *   body := (length:u32 write)+    -- each write is a complete command, whose timestamp is ignored
  */
-import { DecodeError } from '../../../../raft/byte-reader.js';
-import type { WriteCommand } from '../../../api/data/keys.js';
-import { decodeParts, encodeParts } from '../../../api/format/parts.js';
-import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.js';
-import { memoize } from '../../../api/memoize.js';
-import { COMMAND_HEAD_BYTES, COMMAND_VERSION, TAG_AT } from '../format/command-fields.js';
-import { recordKey } from '../format/key-layout.js';
-import { loadInSteps } from '../state/row-queries.js';
-import type { StoreState } from '../state/store-state.js';
-import { WRITES, WRITES_BY_TAG } from './apply-write.js';
-import { type CommandDefinition, requiredLevel } from './definition.js';
-import { rowsOfWrite, type WriteDefinition } from './write.js';
+import { DecodeError } from '../../../../raft/byte-reader.ts';
+import type { WriteCommand } from '../../../api/data/keys.ts';
+import { decodeParts, encodeParts } from '../../../api/format/parts.ts';
+import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.ts';
+import { memoize } from '../../../api/memoize.ts';
+import { COMMAND_HEAD_BYTES, COMMAND_VERSION, TAG_AT } from '../format/command-fields.ts';
+import { recordKey } from '../format/key-layout.ts';
+import { loadInSteps } from '../state/row-queries.ts';
+import type { StoreState } from '../state/store-state.ts';
+import { WRITES, WRITES_BY_TAG } from './apply-write.ts';
+import { type CommandDefinition, requiredLevel } from './definition.ts';
+import { rowsOfWrite, type WriteDefinition } from './write.ts';
 
 const TAG = 52;
 /**

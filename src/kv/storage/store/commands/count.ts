@@ -2,10 +2,10 @@
  * Reads one shard's page of a count: a number for the first keys of a range, and a short list of the keys that follow.
  * Like a list page, it is the state at one instant. See docs/design/snapshot-reads.md.
  */
-import type { EngineRow, EngineSnapshot, ViewableRows } from '../../../../raft/index.js';
-import { isLastPage } from '../../../../raft/sorted-rows.js';
-import { ALL_SLOTS } from '../../../../shardctrl/index.js';
-import { RESERVED_START } from '../../../api/data/reserved-keys.js';
+import type { EngineRow, EngineSnapshot, ViewableRows } from '../../../../raft/index.ts';
+import { isLastPage } from '../../../../raft/sorted-rows.ts';
+import { ALL_SLOTS } from '../../../../shardctrl/index.ts';
+import { RESERVED_START } from '../../../api/data/reserved-keys.ts';
 import {
   keyAfter,
   keyExpiryKey,
@@ -16,11 +16,11 @@ import {
   Table,
   tableStart,
   timeOfExpiry,
-} from '../format/key-layout.js';
-import { lockName } from '../format/txn-keys.js';
-import type { CountRequest, ListPage } from '../format/types.js';
-import type { StoreState } from '../state/store-state.js';
-import { collect, NO_VALUE, type RangeReads, readFrom, readNow, type ServedSlots, viewOf } from './list.js';
+} from '../format/key-layout.ts';
+import { lockName } from '../format/txn-keys.ts';
+import type { CountRequest, ListPage } from '../format/types.ts';
+import type { StoreState } from '../state/store-state.ts';
+import { collect, NO_VALUE, type RangeReads, readFrom, readNow, type ServedSlots, viewOf } from './list.ts';
 
 const KEY_READ = { limit: 4_000, maxBytes: 1024 * 1024, value: NO_VALUE } as const;
 /** Keeps the last reads of a page from shrinking to single rows among the rows of unserved slots. */

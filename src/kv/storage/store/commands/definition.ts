@@ -1,11 +1,11 @@
 /** The interface that every log command implements. Definitions are listed in ../registry.ts. */
 
-import { ByteReader } from '../../../../raft/byte-reader.js';
-import type { EngineRange, RowPins } from '../../../../raft/index.js';
-import { FIRST_LEVEL, type SlotRanges } from '../../../../shardctrl/index.js';
-import { ByteWriter } from '../../../api/format/byte-writer.js';
-import { COMMAND_HEAD_BYTES } from '../format/command-fields.js';
-import type { StoreState } from '../state/store-state.js';
+import { ByteReader } from '../../../../raft/byte-reader.ts';
+import type { EngineRange, RowPins } from '../../../../raft/index.ts';
+import { FIRST_LEVEL, type SlotRanges } from '../../../../shardctrl/index.ts';
+import { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { COMMAND_HEAD_BYTES } from '../format/command-fields.ts';
+import type { StoreState } from '../state/store-state.ts';
 
 export interface Tagged {
   readonly kind: string;

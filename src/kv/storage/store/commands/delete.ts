@@ -1,8 +1,8 @@
 /** The `delete` command: removes a key. */
 
-import { FIRST_LEVEL } from '../../../../shardctrl/index.js';
-import type { DeleteCommand, WriteResult } from '../../../api/data/keys.js';
-import { defineWrite } from './write.js';
+import { FIRST_LEVEL } from '../../../../shardctrl/index.ts';
+import type { DeleteCommand, WriteResult } from '../../../api/data/keys.ts';
+import { defineWrite } from './write.ts';
 
 const MISSING: WriteResult = { kind: 'missing' };
 

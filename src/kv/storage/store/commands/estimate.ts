@@ -4,12 +4,12 @@
  * slot index (Hansen and Hurwitz, 1943).
  */
 
-import type { EngineSnapshot, ViewableRows } from '../../../../raft/index.js';
-import { isLastPage } from '../../../../raft/sorted-rows.js';
-import { countSlots, SLOT_COUNT } from '../../../../shardctrl/index.js';
-import { prefixSuccessor } from '../../../api/data/key-range.js';
-import type { KeyEstimate } from '../../../api/data/keys.js';
-import { expiresOf } from '../../../api/format/record-codec.js';
+import type { EngineSnapshot, ViewableRows } from '../../../../raft/index.ts';
+import { isLastPage } from '../../../../raft/sorted-rows.ts';
+import { countSlots, SLOT_COUNT } from '../../../../shardctrl/index.ts';
+import { prefixSuccessor } from '../../../api/data/key-range.ts';
+import type { KeyEstimate } from '../../../api/data/keys.ts';
+import { expiresOf } from '../../../api/format/record-codec.ts';
 import {
   keyAfter,
   keyOfSlotIndex,
@@ -18,10 +18,10 @@ import {
   slotOfRow,
   Table,
   tableStart,
-} from '../format/key-layout.js';
-import { lockName } from '../format/txn-keys.js';
-import type { StoreState } from '../state/store-state.js';
-import { NO_VALUE, type ServedSlots } from './list.js';
+} from '../format/key-layout.ts';
+import { lockName } from '../format/txn-keys.ts';
+import type { StoreState } from '../state/store-state.ts';
+import { NO_VALUE, type ServedSlots } from './list.ts';
 
 /** Shards divide `counted` and `draws` by their slots. Large ranges share `counted` and `records`. */
 const SAMPLE = { counted: 4_096, draws: 384, indexRows: 16_384, records: 32, bytes: 1_048_576 } as const;

@@ -5,9 +5,9 @@
  *
  *   body := list(key revision:f64) list(key idempotency_key)
  */
-import { slotOfKey } from '../../../../shardctrl/index.js';
-import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
-import { readIdempotencyKey, readKey, readList, writeIdempotencyKey, writeList } from '../format/command-fields.js';
+import { slotOfKey } from '../../../../shardctrl/index.ts';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
+import { readIdempotencyKey, readKey, readList, writeIdempotencyKey, writeList } from '../format/command-fields.ts';
 import {
   decodeKeyExpiry,
   idempotencyRowKeyOf,
@@ -16,12 +16,12 @@ import {
   recordKey,
   subjectOfExpiry,
   timeOfExpiry,
-} from '../format/key-layout.js';
-import type { StoreState } from '../state/store-state.js';
-import { defineCommand } from './definition.js';
-import { IdempotencyHandle } from './idempotency.js';
-import type { IdempotencySweep } from './idempotency-scans.js';
-import { KeyHandle } from './key-handle.js';
+} from '../format/key-layout.ts';
+import type { StoreState } from '../state/store-state.ts';
+import { defineCommand } from './definition.ts';
+import { IdempotencyHandle } from './idempotency.ts';
+import type { IdempotencySweep } from './idempotency-scans.ts';
+import { KeyHandle } from './key-handle.ts';
 
 const SCAN_ROWS = 1_000;
 

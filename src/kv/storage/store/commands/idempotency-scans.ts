@@ -1,16 +1,16 @@
 /** The two background scans of a shard's idempotency records: one fills the filter, and one finds expired records. */
-import type { EngineRow, ThrottledJob, ViewableRows } from '../../../../raft/index.js';
-import { isLastPage } from '../../../../raft/sorted-rows.js';
-import { SLOT_COUNT } from '../../../../shardctrl/index.js';
-import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
+import type { EngineRow, ThrottledJob, ViewableRows } from '../../../../raft/index.ts';
+import { isLastPage } from '../../../../raft/sorted-rows.ts';
+import { SLOT_COUNT } from '../../../../shardctrl/index.ts';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
 import {
   type IdempotencyId,
   idempotencyExpires,
   idempotencyFault,
   parseIdempotencyId,
-} from '../../../api/format/idempotency-codec.js';
-import { idempotencyStart, idOfIdempotencyRow, keyAfter } from '../format/key-layout.js';
-import type { StoreState } from '../state/store-state.js';
+} from '../../../api/format/idempotency-codec.ts';
+import { idempotencyStart, idOfIdempotencyRow, keyAfter } from '../format/key-layout.ts';
+import type { StoreState } from '../state/store-state.ts';
 
 /** An expired record is deleted within this time. */
 export const IDEMPOTENCY_SWEEP_MS = 300_000;

@@ -2,26 +2,26 @@
  * Makes a retried write take effect once. The result of a write with an idempotency key is recorded in the key's slot,
  * so it survives leader changes and migrates with the slot.
  */
-import { asBuffer } from '../../../../raft/byte-reader.js';
-import { LEVEL_3 } from '../../../../shardctrl/index.js';
-import type { WriteResult } from '../../../api/data/keys.js';
+import { asBuffer } from '../../../../raft/byte-reader.ts';
+import { LEVEL_3 } from '../../../../shardctrl/index.ts';
+import type { WriteResult } from '../../../api/data/keys.ts';
 import {
   encodeIdempotency,
   idempotencyExpires,
   type RecordedResult,
   recordedResult,
   sameFingerprint,
-} from '../../../api/format/idempotency-codec.js';
-import { idempotencyRowKeyOf } from '../format/key-layout.js';
-import { idempotencySubject } from '../state/change-table.js';
+} from '../../../api/format/idempotency-codec.ts';
+import { idempotencyRowKeyOf } from '../format/key-layout.ts';
+import { idempotencySubject } from '../state/change-table.ts';
 import {
   type IdempotencyPlace,
   idempotencyPlace,
   putIdempotency,
   readIdempotency,
   removeIdempotency,
-} from '../state/record-table.js';
-import { type StoreState, timeAfter } from '../state/store-state.js';
+} from '../state/record-table.ts';
+import { type StoreState, timeAfter } from '../state/store-state.ts';
 
 /** How long a client may retry a write. */
 export const RETRY_PERIOD_MS = 600_000;

@@ -4,11 +4,11 @@
  *   payload := by:i64 [flags:u8 min:i64 max:i64]    -- bit 0: `min` is set; bit 1: `max` is set. Needs level 5.
  */
 
-import { DecodeError } from '../../../../raft/byte-reader.js';
-import { FIRST_LEVEL, LEVEL_5 } from '../../../../shardctrl/index.js';
-import { type CounterBounds, isBounded, isInt64, outOfRange, parseInt64 } from '../../../api/data/counter.js';
-import type { IncrCommand, KvRecord } from '../../../api/data/keys.js';
-import { defineWrite, expiryTime, type KeyAccess } from './write.js';
+import { DecodeError } from '../../../../raft/byte-reader.ts';
+import { FIRST_LEVEL, LEVEL_5 } from '../../../../shardctrl/index.ts';
+import { type CounterBounds, isBounded, isInt64, outOfRange, parseInt64 } from '../../../api/data/counter.ts';
+import type { IncrCommand, KvRecord } from '../../../api/data/keys.ts';
+import { defineWrite, expiryTime, type KeyAccess } from './write.ts';
 
 /** One more than the longest counter, so that a large value is rejected without decoding all of it. */
 const EXAMINED_BYTES = 21;

@@ -3,8 +3,8 @@
  * assigns the revision, tracks the change for a running migration and appends it to the history.
  */
 
-import type { KvRecord } from '../../../api/data/keys.js';
-import { isReserved } from '../../../api/data/reserved-keys.js';
+import type { KvRecord } from '../../../api/data/keys.ts';
+import { isReserved } from '../../../api/data/reserved-keys.ts';
 import {
   decodeCheckedRecord,
   encodeRecord,
@@ -12,11 +12,11 @@ import {
   revisionOf,
   type ValueSource,
   versionOf,
-} from '../../../api/format/record-codec.js';
-import { recordKey } from '../format/key-layout.js';
-import { keySubject } from '../state/change-table.js';
-import { isDue, putRecord, readRecord, removeRecord } from '../state/record-table.js';
-import type { StoreState } from '../state/store-state.js';
+} from '../../../api/format/record-codec.ts';
+import { recordKey } from '../format/key-layout.ts';
+import { keySubject } from '../state/change-table.ts';
+import { isDue, putRecord, readRecord, removeRecord } from '../state/record-table.ts';
+import type { StoreState } from '../state/store-state.ts';
 
 export class KeyHandle {
   readonly clockMs: number;

@@ -3,20 +3,20 @@
  * covers exactly the slots it reports even if they migrate during the read.
  */
 
-import { compareBytes } from '../../../../raft/byte-reader.js';
+import { compareBytes } from '../../../../raft/byte-reader.ts';
 import {
   appliedIndexOf,
   type EngineRange,
   type EngineRow,
   type EngineSnapshot,
   type ViewableRows,
-} from '../../../../raft/index.js';
-import { isLastPage } from '../../../../raft/sorted-rows.js';
-import { normalizeSlots, SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../../shardctrl/index.js';
-import { boundBefore } from '../../../api/data/key-range.js';
-import type { ListItem } from '../../../api/data/keys.js';
-import { RESERVED_START } from '../../../api/data/reserved-keys.js';
-import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
+} from '../../../../raft/index.ts';
+import { isLastPage } from '../../../../raft/sorted-rows.ts';
+import { normalizeSlots, SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../../shardctrl/index.ts';
+import { boundBefore } from '../../../api/data/key-range.ts';
+import type { ListItem } from '../../../api/data/keys.ts';
+import { RESERVED_START } from '../../../api/data/reserved-keys.ts';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
 import {
   decodeRecord,
   headFault,
@@ -24,14 +24,14 @@ import {
   slotOf,
   storedBytesOf,
   valueFault,
-} from '../../../api/format/record-codec.js';
-import { keyAfter, keyOfRecord, recordKey, Table } from '../format/key-layout.js';
-import { lockName } from '../format/txn-keys.js';
-import type { ListPage, ListRequest } from '../format/types.js';
-import { isDue } from '../state/record-table.js';
-import { servedInBlock } from '../state/slot-control.js';
-import { tableRows } from '../state/slot-table.js';
-import type { StoreState } from '../state/store-state.js';
+} from '../../../api/format/record-codec.ts';
+import { keyAfter, keyOfRecord, recordKey, Table } from '../format/key-layout.ts';
+import { lockName } from '../format/txn-keys.ts';
+import type { ListPage, ListRequest } from '../format/types.ts';
+import { isDue } from '../state/record-table.ts';
+import { servedInBlock } from '../state/slot-control.ts';
+import { tableRows } from '../state/slot-table.ts';
+import type { StoreState } from '../state/store-state.ts';
 
 const ROWS_PER_READ = 256;
 const BYTES_PER_READ = 1024 * 1024;

@@ -7,14 +7,14 @@
  *   withdraw := until_ms:f64
  *   release  := is_lock:u8
  */
-import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
-import { FIRST_LEVEL } from '../../../../shardctrl/index.js';
-import type { AcquireCommand, ReleaseKeyCommand, WithdrawCommand, WriteResult } from '../../../api/data/keys.js';
-import { lockValue } from '../../../api/data/leases.js';
-import { ByteWriter } from '../../../api/format/byte-writer.js';
-import { decodeQueue, encodeQueue, FOREVER_MS, queueKey, type Waiter } from '../../../api/format/lease-codec.js';
-import { MAX_LOCK_QUEUE_BYTES } from '../../../api/limits/cluster-limits.js';
-import { defineWrite, type KeyAccess } from './write.js';
+import { ByteReader, DecodeError } from '../../../../raft/byte-reader.ts';
+import { FIRST_LEVEL } from '../../../../shardctrl/index.ts';
+import type { AcquireCommand, ReleaseKeyCommand, WithdrawCommand, WriteResult } from '../../../api/data/keys.ts';
+import { lockValue } from '../../../api/data/leases.ts';
+import { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { decodeQueue, encodeQueue, FOREVER_MS, queueKey, type Waiter } from '../../../api/format/lease-codec.ts';
+import { MAX_LOCK_QUEUE_BYTES } from '../../../api/limits/cluster-limits.ts';
+import { defineWrite, type KeyAccess } from './write.ts';
 
 const JSON_TYPE = 'application/json';
 const MISSING: WriteResult = { kind: 'missing' };

@@ -1,8 +1,8 @@
 /** The `put` command: stores a value, replacing the key's content type and, unless told to keep it, its expiry or lease. */
 
-import { FIRST_LEVEL } from '../../../../shardctrl/index.js';
-import type { PutCommand } from '../../../api/data/keys.js';
-import { defineWrite, expiryTime } from './write.js';
+import { FIRST_LEVEL } from '../../../../shardctrl/index.ts';
+import type { PutCommand } from '../../../api/data/keys.ts';
+import { defineWrite, expiryTime } from './write.ts';
 
 export const put = defineWrite<PutCommand>({
   kind: 'put',

@@ -4,7 +4,7 @@
  *   body := level:u8
  */
 
-import { defineCommand } from './definition.js';
+import { defineCommand } from './definition.ts';
 
 export const setLevel = defineCommand<{ readonly kind: 'set_level'; readonly level: number }, { readonly kind: 'ok' }>({
   kind: 'set_level',

@@ -5,11 +5,11 @@
  *   payload := head_bytes:u32 tail_bytes:u32 middle
  */
 
-import { ByteReader } from '../../../../raft/byte-reader.js';
-import { LEVEL_5 } from '../../../../shardctrl/index.js';
-import type { SpliceCommand } from '../../../api/data/keys.js';
-import { ByteWriter } from '../../../api/format/byte-writer.js';
-import { defineWrite } from './write.js';
+import { ByteReader } from '../../../../raft/byte-reader.ts';
+import { LEVEL_5 } from '../../../../shardctrl/index.ts';
+import type { SpliceCommand } from '../../../api/data/keys.ts';
+import { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { defineWrite } from './write.ts';
 
 export const splice = defineWrite<SpliceCommand>({
   kind: 'splice',

@@ -1,8 +1,8 @@
 /** The `touch` command: replaces or removes a key's expiry and keeps its value. It takes a new revision. */
 
-import { FIRST_LEVEL } from '../../../../shardctrl/index.js';
-import type { TouchCommand } from '../../../api/data/keys.js';
-import { defineWrite, expiryTime } from './write.js';
+import { FIRST_LEVEL } from '../../../../shardctrl/index.ts';
+import type { TouchCommand } from '../../../api/data/keys.ts';
+import { defineWrite, expiryTime } from './write.ts';
 
 export const touch = defineWrite<TouchCommand>({
   kind: 'touch',

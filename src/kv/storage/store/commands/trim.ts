@@ -3,7 +3,7 @@
  *
  *   body := floor:f64
  */
-import { defineCommand } from './definition.js';
+import { defineCommand } from './definition.ts';
 
 export const trim = defineCommand<{ readonly kind: 'trim'; readonly floor: number }, { readonly kind: 'ok' }>({
   kind: 'trim',

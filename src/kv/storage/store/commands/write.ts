@@ -3,19 +3,19 @@
  * of held locks, and lazy expiry. Ownership is checked at apply time because a slot can freeze between the proposal of a
  * write and its commit.
  */
-import { asBuffer } from '../../../../raft/byte-reader.js';
-import { LEVEL_4, slotOfKey } from '../../../../shardctrl/index.js';
-import type { Condition, Expiry, WriteCommand, WriteResult } from '../../../api/data/keys.js';
-import { lockHolderOf, writeToHeldLock } from '../../../api/data/leases.js';
-import { isRefusal } from '../../../api/data/op-traits.js';
-import { recordKey } from '../format/key-layout.js';
-import { keysOfOp } from '../format/txn-keys.js';
-import { type Blocked, LOCKED, type NotServing } from '../format/types.js';
-import { decodeWrite, encodeWrite, type WriteCodec } from '../format/write-codec.js';
-import { type StoreState, timeAfter } from '../state/store-state.js';
-import type { CommandDefinition, Tagged } from './definition.js';
-import { type Conflict, IdempotencyHandle, idempotencyRows } from './idempotency.js';
-import { KeyHandle } from './key-handle.js';
+import { asBuffer } from '../../../../raft/byte-reader.ts';
+import { LEVEL_4, slotOfKey } from '../../../../shardctrl/index.ts';
+import type { Condition, Expiry, WriteCommand, WriteResult } from '../../../api/data/keys.ts';
+import { lockHolderOf, writeToHeldLock } from '../../../api/data/leases.ts';
+import { isRefusal } from '../../../api/data/op-traits.ts';
+import { recordKey } from '../format/key-layout.ts';
+import { keysOfOp } from '../format/txn-keys.ts';
+import { type Blocked, LOCKED, type NotServing } from '../format/types.ts';
+import { decodeWrite, encodeWrite, type WriteCodec } from '../format/write-codec.ts';
+import { type StoreState, timeAfter } from '../state/store-state.ts';
+import type { CommandDefinition, Tagged } from './definition.ts';
+import { type Conflict, IdempotencyHandle, idempotencyRows } from './idempotency.ts';
+import { KeyHandle } from './key-handle.ts';
 
 /** What a write may do to its key. */
 export interface KeyAccess

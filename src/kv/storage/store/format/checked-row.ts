@@ -4,10 +4,10 @@
  *   row := version:u8=1 crc:u32 body
  */
 
-import { crc32cOf } from '../../../../crc.js';
-import { ByteReader } from '../../../../raft/byte-reader.js';
-import { ByteWriter } from '../../../api/format/byte-writer.js';
-import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
+import { crc32cOf } from '../../../../crc.ts';
+import { ByteReader } from '../../../../raft/byte-reader.ts';
+import { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
 
 const FORMAT = 1;
 const BODY_AT = 5;

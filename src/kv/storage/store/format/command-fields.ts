@@ -10,12 +10,12 @@
  *   position := shard:f64 index:f64
  */
 
-import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
-import { isNormalized, type LogPosition, type SlotRange, type SlotRanges } from '../../../../shardctrl/index.js';
-import type { ByteWriter } from '../../../api/format/byte-writer.js';
-import { isIdempotencyKey } from '../../../api/format/idempotency-codec.js';
-import { checkKeyLength } from '../../../api/format/page-codec.js';
-import type { Malformed } from './types.js';
+import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.ts';
+import { isNormalized, type LogPosition, type SlotRange, type SlotRanges } from '../../../../shardctrl/index.ts';
+import type { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { isIdempotencyKey } from '../../../api/format/idempotency-codec.ts';
+import { checkKeyLength } from '../../../api/format/page-codec.ts';
+import type { Malformed } from './types.ts';
 
 export const COMMAND_VERSION = 1;
 export const TAG_AT = 1;

@@ -10,16 +10,16 @@
  *   committed      := length:u32 id outcome manifest    -- see txn-codec.ts; not for watchers
  */
 
-import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
-import type { LogPosition, SlotRanges } from '../../../../shardctrl/index.js';
-import { hasPrefix } from '../../../api/data/key-range.js';
-import type { KvRecord } from '../../../api/data/keys.js';
-import { ByteWriter } from '../../../api/format/byte-writer.js';
-import { encodePageRecord, encodeRemoval, PageKind, type PageRecord } from '../../../api/format/page-codec.js';
-import { decodeRecord, encodeRecord, slotOf } from '../../../api/format/record-codec.js';
-import { readKey, readPosition, readSlots, writePosition, writeSlots } from './command-fields.js';
-import { readCommit, readId, writeCommit, writeId } from './txn-codec.js';
-import type { CommittedTxn } from './txn-types.js';
+import { ByteReader, DecodeError } from '../../../../raft/byte-reader.ts';
+import type { LogPosition, SlotRanges } from '../../../../shardctrl/index.ts';
+import { hasPrefix } from '../../../api/data/key-range.ts';
+import type { KvRecord } from '../../../api/data/keys.ts';
+import { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { encodePageRecord, encodeRemoval, PageKind, type PageRecord } from '../../../api/format/page-codec.ts';
+import { decodeRecord, encodeRecord, slotOf } from '../../../api/format/record-codec.ts';
+import { readKey, readPosition, readSlots, writePosition, writeSlots } from './command-fields.ts';
+import { readCommit, readId, writeCommit, writeId } from './txn-codec.ts';
+import type { CommittedTxn } from './txn-types.ts';
 
 const Kind = {
   put: 1,

@@ -27,10 +27,10 @@
  *   idempotency_key := ascii
  */
 
-import { slotOfKey } from '../../../../shardctrl/index.js';
-import { reservedKindOf } from '../../../api/data/reserved-keys.js';
-import { idempotencyId } from '../../../api/format/idempotency-codec.js';
-import type { TxnId } from './txn-types.js';
+import { slotOfKey } from '../../../../shardctrl/index.ts';
+import { reservedKindOf } from '../../../api/data/reserved-keys.ts';
+import { idempotencyId } from '../../../api/format/idempotency-codec.ts';
+import type { TxnId } from './txn-types.ts';
 
 export const LAYOUT_VERSION = 2;
 

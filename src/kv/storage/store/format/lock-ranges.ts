@@ -1,9 +1,9 @@
 /** The ranges that a transaction compares, in the form in which it locks them. */
-import { ALL_SLOTS, intersectSlots, type SlotRanges } from '../../../../shardctrl/index.js';
-import { slotOfRange } from '../../../api/data/key-range.js';
-import type { KeyRange } from '../../../api/data/keys.js';
-import { RESERVED_START } from '../../../api/data/reserved-keys.js';
-import { lockName } from './txn-keys.js';
+import { ALL_SLOTS, intersectSlots, type SlotRanges } from '../../../../shardctrl/index.ts';
+import { slotOfRange } from '../../../api/data/key-range.ts';
+import type { KeyRange } from '../../../api/data/keys.ts';
+import { RESERVED_START } from '../../../api/data/reserved-keys.ts';
+import { lockName } from './txn-keys.ts';
 
 /** A range in the form of `LockKey.name`. Such strings sort like the keys. */
 export interface NameRange {

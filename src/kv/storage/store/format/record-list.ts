@@ -5,10 +5,10 @@
  *   plain   := count:u32 (length:u32 page_record)*             -- see page-codec.ts
  */
 import { constants, deflateRawSync, inflateRawSync } from 'node:zlib';
-import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
-import { ByteWriter } from '../../../api/format/byte-writer.js';
-import type { PageRecord } from '../../../api/format/page-codec.js';
-import { writeList } from './command-fields.js';
+import { ByteReader, DecodeError } from '../../../../raft/byte-reader.ts';
+import { ByteWriter } from '../../../api/format/byte-writer.ts';
+import type { PageRecord } from '../../../api/format/page-codec.ts';
+import { writeList } from './command-fields.ts';
 
 const DEFLATED = 0xffffffff;
 /** Larger lists stay plain, because zlib runs on the event loop. */

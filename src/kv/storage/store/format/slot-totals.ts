@@ -1,6 +1,6 @@
 /** Slot totals: the number of keys, idempotency records and bytes in a slot, and the digest of its records. */
-import { SLOT_COUNT, type SlotRanges, type SlotTotals } from '../../../../shardctrl/index.js';
-import { addSum, digestText } from '../../../api/format/digest.js';
+import { SLOT_COUNT, type SlotRanges, type SlotTotals } from '../../../../shardctrl/index.ts';
+import { addSum, digestText } from '../../../api/format/digest.ts';
 
 /** The totals of all slots, indexed by slot. */
 export interface SlotArrays {

@@ -8,11 +8,11 @@
  *
  * Only a shared commit has a serial, a list of branches and members. It needs feature level 3.
  */
-import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
-import { shardName } from '../../../../shardctrl/index.js';
-import type { ByteWriter } from '../../../api/format/byte-writer.js';
-import { readList, readPosition, writeList, writePosition } from './command-fields.js';
-import type { Decision, TxnId } from './txn-types.js';
+import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.ts';
+import { shardName } from '../../../../shardctrl/index.ts';
+import type { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { readList, readPosition, writeList, writePosition } from './command-fields.ts';
+import type { Decision, TxnId } from './txn-types.ts';
 
 type Outcome = Omit<Decision, 'participants'>;
 

@@ -1,12 +1,12 @@
 /** The keys that a transaction declares, all of which it locks. */
 
-import { asBuffer } from '../../../../raft/byte-reader.js';
-import { slotOfKey } from '../../../../shardctrl/index.js';
-import type { AppendCommand, Compare, TxnOp, TxnRequest } from '../../../api/data/keys.js';
-import { entryKey } from '../../../api/data/log-keys.js';
-import { OP_TRAITS } from '../../../api/data/op-traits.js';
-import { queueKey } from '../../../api/format/lease-codec.js';
-import { memoize } from '../../../api/memoize.js';
+import { asBuffer } from '../../../../raft/byte-reader.ts';
+import { slotOfKey } from '../../../../shardctrl/index.ts';
+import type { AppendCommand, Compare, TxnOp, TxnRequest } from '../../../api/data/keys.ts';
+import { entryKey } from '../../../api/data/log-keys.ts';
+import { OP_TRAITS } from '../../../api/data/op-traits.ts';
+import { queueKey } from '../../../api/format/lease-codec.ts';
+import { memoize } from '../../../api/memoize.ts';
 
 const LAST_POSITION = '9'.repeat(20);
 

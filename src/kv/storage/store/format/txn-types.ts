@@ -1,10 +1,10 @@
 /** Types shared by the transaction commands. Results travel as JSON, so their property names are part of the format. */
 
-import type { GroupId } from '../../../../raft/index.js';
-import type { LogPosition, SlotRanges } from '../../../../shardctrl/index.js';
-import type { KvRecord, Tally, TxnRequest, WriteResult } from '../../../api/data/keys.js';
-import type { ErrorCode } from '../../../api/errors.js';
-import type { Blocked } from './types.js';
+import type { GroupId } from '../../../../raft/index.ts';
+import type { LogPosition, SlotRanges } from '../../../../shardctrl/index.ts';
+import type { KvRecord, Tally, TxnRequest, WriteResult } from '../../../api/data/keys.ts';
+import type { ErrorCode } from '../../../api/errors.ts';
+import type { Blocked } from './types.ts';
 
 /** A transaction, or the part of one that concerns one shard. Only the home's part has the idempotency key. */
 export interface TxnPart extends TxnRequest {

@@ -12,18 +12,18 @@
  * Fields that a command does not use are zero.
  */
 
-import { DecodeError, wholeNumber } from '../../../../raft/byte-reader.js';
-import type { Condition, Expiry, Idempotency, KeyWrite } from '../../../api/data/keys.js';
-import { isStoredKeyLength } from '../../../api/data/reserved-keys.js';
+import { DecodeError, wholeNumber } from '../../../../raft/byte-reader.ts';
+import type { Condition, Expiry, Idempotency, KeyWrite } from '../../../api/data/keys.ts';
+import { isStoredKeyLength } from '../../../api/data/reserved-keys.ts';
 import {
   contentTypeCode,
   contentTypeOfCode,
   EXPLICIT_TYPE,
   MAX_CONTENT_TYPE_BYTES,
-} from '../../../api/format/content-type.js';
-import { FINGERPRINT_BYTES, isIdempotencyKey } from '../../../api/format/idempotency-codec.js';
-import { checkKeyLength } from '../../../api/format/page-codec.js';
-import { COMMAND_HEAD_BYTES } from './command-fields.js';
+} from '../../../api/format/content-type.ts';
+import { FINGERPRINT_BYTES, isIdempotencyKey } from '../../../api/format/idempotency-codec.ts';
+import { checkKeyLength } from '../../../api/format/page-codec.ts';
+import { COMMAND_HEAD_BYTES } from './command-fields.ts';
 
 const FLAGS_AT = COMMAND_HEAD_BYTES;
 const TYPE_AT = 11;

@@ -1,18 +1,18 @@
 /** Reads the dirty keys and idempotency records of a set of slots on the source of a move, oldest change first. */
-import type { Work } from '../../../../raft/index.js';
-import { type SlotRanges, slotOfKey } from '../../../../shardctrl/index.js';
-import { idempotencyId } from '../../../api/format/idempotency-codec.js';
+import type { Work } from '../../../../raft/index.ts';
+import { type SlotRanges, slotOfKey } from '../../../../shardctrl/index.ts';
+import { idempotencyId } from '../../../api/format/idempotency-codec.ts';
 import {
   encodeIdempotencyRecord,
   encodeKeyRecord,
   encodeRemoval,
   type PageRecord,
-} from '../../../api/format/page-codec.js';
-import { idempotencyRowKeyOf, recordKey } from '../format/key-layout.js';
-import { SubjectKind, type TrackedChange } from '../state/change-table.js';
-import { queryRows } from '../state/row-queries.js';
-import type { StoreState } from '../state/store-state.js';
-import type { Export } from './record-export.js';
+} from '../../../api/format/page-codec.ts';
+import { idempotencyRowKeyOf, recordKey } from '../format/key-layout.ts';
+import { SubjectKind, type TrackedChange } from '../state/change-table.ts';
+import { queryRows } from '../state/row-queries.ts';
+import type { StoreState } from '../state/store-state.ts';
+import type { Export } from './record-export.ts';
 
 const READ_AHEAD_ROWS = 32;
 

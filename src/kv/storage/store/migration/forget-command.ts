@@ -9,13 +9,13 @@
  *   body := list(length:u16 row_key)
  */
 
-import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
-import { SLOT_COUNT, type SlotRanges, SlotState } from '../../../../shardctrl/index.js';
-import { defineCommand } from '../commands/definition.js';
-import { readList, writeList } from '../format/command-fields.js';
-import { Table } from '../format/key-layout.js';
-import type { ChangeTable } from '../state/change-table.js';
-import type { StoreState } from '../state/store-state.js';
+import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.ts';
+import { SLOT_COUNT, type SlotRanges, SlotState } from '../../../../shardctrl/index.ts';
+import { defineCommand } from '../commands/definition.ts';
+import { readList, writeList } from '../format/command-fields.ts';
+import { Table } from '../format/key-layout.ts';
+import type { ChangeTable } from '../state/change-table.ts';
+import type { StoreState } from '../state/store-state.ts';
 
 export interface ForgetCommand {
   readonly kind: 'forget';

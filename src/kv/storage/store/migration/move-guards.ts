@@ -5,9 +5,9 @@
  * Move ids are fencing tokens: a command whose id is below the slot's `highestMove` belongs to a finished move and
  * changes nothing. Rounds fence the cutover attempts within a move in the same way.
  */
-import { MoveOutcome, SlotState } from '../../../../shardctrl/index.js';
-import type { SlotControl } from '../state/slot-control.js';
-import type { Verdict } from './slot-transitions.js';
+import { MoveOutcome, SlotState } from '../../../../shardctrl/index.ts';
+import type { SlotControl } from '../state/slot-control.ts';
+import type { Verdict } from './slot-transitions.ts';
 
 const { None, Own, Exporting, Frozen, Importing } = SlotState;
 

@@ -7,7 +7,7 @@
  *   body := move:f64 slots records    -- see ../format/record-list.ts
  */
 
-import { DecodeError } from '../../../../raft/byte-reader.js';
+import { DecodeError } from '../../../../raft/byte-reader.ts';
 import {
   containsSlot,
   type MoveId,
@@ -15,17 +15,17 @@ import {
   type SlotRanges,
   type SlotResponse,
   SlotState,
-} from '../../../../shardctrl/index.js';
-import { idempotencyExpires } from '../../../api/format/idempotency-codec.js';
-import { decodePageRecord, type PageItem } from '../../../api/format/page-codec.js';
-import { revisionOf } from '../../../api/format/record-codec.js';
-import { memoize } from '../../../api/memoize.js';
-import { defineCommand } from '../commands/definition.js';
-import { malformed, readSlots, TAG_AT, writeSlots } from '../format/command-fields.js';
-import { idempotencyRowKeyOf, recordKey } from '../format/key-layout.js';
-import { type RecordList, readRecords, writeRecords } from '../format/record-list.js';
-import type { Malformed } from '../format/types.js';
-import { idempotencySubject, keySubject } from '../state/change-table.js';
+} from '../../../../shardctrl/index.ts';
+import { idempotencyExpires } from '../../../api/format/idempotency-codec.ts';
+import { decodePageRecord, type PageItem } from '../../../api/format/page-codec.ts';
+import { revisionOf } from '../../../api/format/record-codec.ts';
+import { memoize } from '../../../api/memoize.ts';
+import { defineCommand } from '../commands/definition.ts';
+import { malformed, readSlots, TAG_AT, writeSlots } from '../format/command-fields.ts';
+import { idempotencyRowKeyOf, recordKey } from '../format/key-layout.ts';
+import { type RecordList, readRecords, writeRecords } from '../format/record-list.ts';
+import type { Malformed } from '../format/types.ts';
+import { idempotencySubject, keySubject } from '../state/change-table.ts';
 import {
   idempotencyPlace,
   peekRecord,
@@ -34,10 +34,10 @@ import {
   readIdempotency,
   removeIdempotency,
   removeRecord,
-} from '../state/record-table.js';
-import type { StoreState } from '../state/store-state.js';
-import { checkPage } from './move-guards.js';
-import { checkSlots, resultOf, SLOT_RESULTS, startMove, stepSlots, type Verdict } from './slot-transitions.js';
+} from '../state/record-table.ts';
+import type { StoreState } from '../state/store-state.ts';
+import { checkPage } from './move-guards.ts';
+import { checkSlots, resultOf, SLOT_RESULTS, startMove, stepSlots, type Verdict } from './slot-transitions.ts';
 
 export interface PageCommand extends RecordList {
   readonly kind: 'page';

@@ -4,9 +4,9 @@
  * Records are stored in key order, so the slot index costs a random read for each. If the slots hold much of the shard,
  * it is cheaper to scan all records and skip those of other slots. Either way, the keys of one slot come in order.
  */
-import type { EngineRow, Work } from '../../../../raft/index.js';
-import { ALL_SLOTS, containsSlot, type SlotRanges, slotOfKey } from '../../../../shardctrl/index.js';
-import { encodeIdempotencyRecord, encodeKeyRecord, type PageRecord } from '../../../api/format/page-codec.js';
+import type { EngineRow, Work } from '../../../../raft/index.ts';
+import { ALL_SLOTS, containsSlot, type SlotRanges, slotOfKey } from '../../../../shardctrl/index.ts';
+import { encodeIdempotencyRecord, encodeKeyRecord, type PageRecord } from '../../../api/format/page-codec.ts';
 import {
   idempotencyStart,
   idOfIdempotencyRow,
@@ -18,9 +18,9 @@ import {
   slotOfIndex,
   Table,
   tableStart,
-} from '../format/key-layout.js';
-import { recordsPerRead } from '../state/record-table.js';
-import type { StoreState } from '../state/store-state.js';
+} from '../format/key-layout.ts';
+import { recordsPerRead } from '../state/record-table.ts';
+import type { StoreState } from '../state/store-state.ts';
 
 export interface Export {
   readonly isDone: boolean;

@@ -14,11 +14,11 @@ import {
   type SlotRanges,
   type SlotResponse,
   SlotState,
-} from '../../../../shardctrl/index.js';
-import { defineCommand } from '../commands/definition.js';
-import type { StoreState } from '../state/store-state.js';
-import { endImport, MOVE_CODEC } from './slot-commands.js';
-import { checkSlots, disownSlots, SLOT_RESULTS, startMove, stepSlots } from './slot-transitions.js';
+} from '../../../../shardctrl/index.ts';
+import { defineCommand } from '../commands/definition.ts';
+import type { StoreState } from '../state/store-state.ts';
+import { endImport, MOVE_CODEC } from './slot-commands.ts';
+import { checkSlots, disownSlots, SLOT_RESULTS, startMove, stepSlots } from './slot-transitions.ts';
 
 interface Step<Kind = string> {
   readonly kind: Kind;

@@ -2,8 +2,8 @@
  * Deletes a replica's unowned rows, a page at a time and between apply rounds. A pass covers the rows that were marked
  * when it began, and unmarks them last. A pass that a crash interrupts is therefore repeated.
  */
-import type { EngineRow, ViewableRows, Work } from '../../../../raft/index.js';
-import { ALL_SLOTS, filterSlots, type SlotRanges, slotsOf } from '../../../../shardctrl/index.js';
+import type { EngineRow, ViewableRows, Work } from '../../../../raft/index.ts';
+import { ALL_SLOTS, filterSlots, type SlotRanges, slotsOf } from '../../../../shardctrl/index.ts';
 import {
   historyKey,
   idempotencyStart,
@@ -13,11 +13,11 @@ import {
   slotIndexKey,
   Table,
   tableStart,
-} from '../format/key-layout.js';
-import { SLOT_INDEX_ROWS } from '../state/record-table.js';
-import type { StoreState } from '../state/store-state.js';
-import type { RowSet } from '../state/unowned-rows.js';
-import type { RowRange } from './record-export.js';
+} from '../format/key-layout.ts';
+import { SLOT_INDEX_ROWS } from '../state/record-table.ts';
+import type { StoreState } from '../state/store-state.ts';
+import type { RowSet } from '../state/unowned-rows.ts';
+import type { RowRange } from './record-export.ts';
 
 const UNTHROTTLED_STEP: Work = { rows: 2_048, bytes: 1024 * 1024 };
 /** Several pages share a write to the engine, which costs as much as some hundreds of rows. */

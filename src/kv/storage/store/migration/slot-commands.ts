@@ -10,7 +10,7 @@
  *   init              := slots
  */
 
-import { DecodeError } from '../../../../raft/byte-reader.js';
+import { DecodeError } from '../../../../raft/byte-reader.ts';
 import {
   type MoveId,
   MoveOutcome,
@@ -18,8 +18,8 @@ import {
   type SlotRanges,
   type SlotResponse,
   SlotState,
-} from '../../../../shardctrl/index.js';
-import { type BodyCodec, type CommandDefinition, defineCommand } from '../commands/definition.js';
+} from '../../../../shardctrl/index.ts';
+import { type BodyCodec, type CommandDefinition, defineCommand } from '../commands/definition.ts';
 import {
   POSITION_BYTES,
   readList,
@@ -28,11 +28,11 @@ import {
   writeList,
   writePosition,
   writeSlots,
-} from '../format/command-fields.js';
-import type { SlotControl } from '../state/slot-control.js';
-import type { StoreState } from '../state/store-state.js';
-import { clearChanges } from './forget-command.js';
-import * as guards from './move-guards.js';
+} from '../format/command-fields.ts';
+import type { SlotControl } from '../state/slot-control.ts';
+import type { StoreState } from '../state/store-state.ts';
+import { clearChanges } from './forget-command.ts';
+import * as guards from './move-guards.ts';
 import {
   checkSlots,
   disownSlots,
@@ -41,8 +41,8 @@ import {
   startMove,
   stepSlots,
   type Verdict,
-} from './slot-transitions.js';
-import { forkOf } from './split-fork.js';
+} from './slot-transitions.ts';
+import { forkOf } from './split-fork.ts';
 
 type Step<Kind> = Extract<SlotCommand, { kind: Kind }>;
 

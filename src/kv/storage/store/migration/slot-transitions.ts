@@ -5,10 +5,10 @@ import {
   type SlotRanges,
   type SlotResponse,
   SlotState,
-} from '../../../../shardctrl/index.js';
-import type { SlotControl } from '../state/slot-control.js';
-import type { SlotStep } from '../state/slot-table.js';
-import type { StoreState } from '../state/store-state.js';
+} from '../../../../shardctrl/index.ts';
+import type { SlotControl } from '../state/slot-control.ts';
+import type { SlotStep } from '../state/slot-table.ts';
+import type { StoreState } from '../state/store-state.ts';
 
 export const SLOT_RESULTS: readonly SlotResponse['kind'][] = [
   'ok',

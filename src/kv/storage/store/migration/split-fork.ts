@@ -2,7 +2,7 @@
  * Turns a checkpoint of a split's source, taken at its `begin_export`, into the first state of the new shard. That shard
  * is then importing the slots, as if a bulk copy had just ended. No record is read or written.
  */
-import type { Fork, StateRows } from '../../../../raft/index.js';
+import type { Fork, StateRows } from '../../../../raft/index.ts';
 import {
   ALL_SLOTS,
   type BeginExportCommand,
@@ -12,14 +12,14 @@ import {
   type SlotRanges,
   SlotState,
   subtractSlots,
-} from '../../../../shardctrl/index.js';
-import { META_KEY, Table } from '../format/key-layout.js';
-import { copySlotArrays, type SlotArrays } from '../format/slot-totals.js';
-import { History } from '../state/history.js';
-import { tableRows } from '../state/slot-table.js';
-import { decodeMeta, StoreState } from '../state/store-state.js';
-import { TotalsTable } from '../state/totals-table.js';
-import { startMove, stepSlots } from './slot-transitions.js';
+} from '../../../../shardctrl/index.ts';
+import { META_KEY, Table } from '../format/key-layout.ts';
+import { copySlotArrays, type SlotArrays } from '../format/slot-totals.ts';
+import { History } from '../state/history.ts';
+import { tableRows } from '../state/slot-table.ts';
+import { decodeMeta, StoreState } from '../state/store-state.ts';
+import { TotalsTable } from '../state/totals-table.ts';
+import { startMove, stepSlots } from './slot-transitions.ts';
 
 /** Too large to rewrite. The new shard keeps their rows, and marks those of other slots as unowned. */
 const KEPT_TABLES: ReadonlySet<Table> = new Set([

@@ -15,12 +15,12 @@ import {
   type SlotRanges,
   SlotState,
   subtractSlots,
-} from '../../../../shardctrl/index.js';
-import { defineCommand } from '../commands/definition.js';
-import { readSlots, writeSlots } from '../format/command-fields.js';
-import { disownSlots, stepSlots } from '../migration/slot-transitions.js';
-import { slotsWhere } from '../state/slot-sets.js';
-import type { StoreState } from '../state/store-state.js';
+} from '../../../../shardctrl/index.ts';
+import { defineCommand } from '../commands/definition.ts';
+import { readSlots, writeSlots } from '../format/command-fields.ts';
+import { disownSlots, stepSlots } from '../migration/slot-transitions.ts';
+import { slotsWhere } from '../state/slot-sets.ts';
+import type { StoreState } from '../state/store-state.ts';
 
 const { None, Own, Frozen, Importing } = SlotState;
 

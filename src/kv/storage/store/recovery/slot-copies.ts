@@ -1,6 +1,6 @@
 /** Describes the copies of slots that a shard holds, so that a recovery can choose between them. */
-import { type MoveId, type MoveOutcome, type SlotRanges, SlotState, slotsOf } from '../../../../shardctrl/index.js';
-import type { StoreState } from '../state/store-state.js';
+import { type MoveId, type MoveOutcome, type SlotRanges, SlotState, slotsOf } from '../../../../shardctrl/index.ts';
+import type { StoreState } from '../state/store-state.ts';
 
 /** Slots in the same state. Sent between nodes as is. */
 export interface SlotCopy {

@@ -7,13 +7,13 @@
  * incremental copy resumes. Sequence numbers are local to this process and reassigned after a restart.
  */
 
-import { crc32cOf } from '../../../../crc.js';
-import type { EngineRow, StateRows } from '../../../../raft/index.js';
-import { containsSlot, type SlotRanges } from '../../../../shardctrl/index.js';
-import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
-import { addHash, hashPair, subtractHash } from '../../../api/format/digest.js';
-import { keyAfter, tableStart } from '../format/key-layout.js';
-import type { RowReader } from './slot-table.js';
+import { crc32cOf } from '../../../../crc.ts';
+import type { EngineRow, StateRows } from '../../../../raft/index.ts';
+import { containsSlot, type SlotRanges } from '../../../../shardctrl/index.ts';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
+import { addHash, hashPair, subtractHash } from '../../../api/format/digest.ts';
+import { keyAfter, tableStart } from '../format/key-layout.ts';
+import type { RowReader } from './slot-table.ts';
 
 export const SubjectKind = { Key: 0, Idempotency: 1 } as const;
 export type SubjectKind = (typeof SubjectKind)[keyof typeof SubjectKind];

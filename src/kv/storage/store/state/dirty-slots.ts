@@ -1,5 +1,5 @@
 /** Tracks which slots have changed since their rows were last written. */
-import { SLOT_COUNT } from '../../../../shardctrl/index.js';
+import { SLOT_COUNT } from '../../../../shardctrl/index.ts';
 
 /** A set of changed slots in insertion order. Cheaper than `Set` to fill and clear in every apply round. */
 export class DirtySlots {

@@ -4,13 +4,13 @@
  *
  *   body := list(position)    -- see checked-row.ts
  */
-import type { GroupId, StateRows } from '../../../../raft/index.js';
-import type { LogPosition } from '../../../../shardctrl/index.js';
-import { addHash, hashPair, subtractHash } from '../../../api/format/digest.js';
-import { readCheckedRow, writeCheckedRow } from '../format/checked-row.js';
-import { readList, readPosition, writeList, writePosition } from '../format/command-fields.js';
-import { Table, tableStart } from '../format/key-layout.js';
-import { type RowReader, tableRows } from './slot-table.js';
+import type { GroupId, StateRows } from '../../../../raft/index.ts';
+import type { LogPosition } from '../../../../shardctrl/index.ts';
+import { addHash, hashPair, subtractHash } from '../../../api/format/digest.ts';
+import { readCheckedRow, writeCheckedRow } from '../format/checked-row.ts';
+import { readList, readPosition, writeList, writePosition } from '../format/command-fields.ts';
+import { Table, tableStart } from '../format/key-layout.ts';
+import { type RowReader, tableRows } from './slot-table.ts';
 
 const ROW_KEY = tableStart(Table.Handoffs);
 const HASH_SEED = 0x510e527f;

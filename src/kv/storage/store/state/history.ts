@@ -8,12 +8,12 @@
  *   head := floor:f64 first_row:f64
  *   row  := after:f64 last:f64 clock_ms:f64 offset:f64 event+    -- see event-codec.ts
  */
-import type { StateRows } from '../../../../raft/index.js';
-import { ByteWriter } from '../../../api/format/byte-writer.js';
-import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
-import { readCheckedRow, writeCheckedRow } from '../format/checked-row.js';
-import { type NewEvent, writeEvent } from '../format/event-codec.js';
-import { historyKey, Table, tableStart } from '../format/key-layout.js';
+import type { StateRows } from '../../../../raft/index.ts';
+import { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
+import { readCheckedRow, writeCheckedRow } from '../format/checked-row.ts';
+import { type NewEvent, writeEvent } from '../format/event-codec.ts';
+import { historyKey, Table, tableStart } from '../format/key-layout.ts';
 
 /** Sorts before the rows, so that a scan of the previous table stops here instead of stepping over trimmed rows. */
 const HEAD_KEY = tableStart(Table.History);

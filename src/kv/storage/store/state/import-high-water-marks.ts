@@ -3,7 +3,7 @@
  * exist yet and needs no lookup. Not persisted: after a restart every row is looked up, with the same result. The new
  * shard of a split has no marks either, and must not: it starts with the rows of a checkpoint.
  */
-import { containsSlot, type SlotRanges } from '../../../../shardctrl/index.js';
+import { containsSlot, type SlotRanges } from '../../../../shardctrl/index.ts';
 
 export class ImportHighWaterMarks {
   /** Latin-1 strings, which compare in byte order. Empty before the first key. */

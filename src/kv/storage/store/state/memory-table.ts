@@ -1,13 +1,13 @@
 /** A small table of checked rows that are all held in memory in decoded form, and count towards the state hash. */
 
-import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
-import type { StateRows } from '../../../../raft/index.js';
-import type { ByteWriter } from '../../../api/format/byte-writer.js';
-import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
-import { addHash, hashPair, subtractHash } from '../../../api/format/digest.js';
-import { readCheckedRow, writeCheckedRow } from '../format/checked-row.js';
-import type { Table } from '../format/key-layout.js';
-import { type RowReader, tableRows } from './slot-table.js';
+import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.ts';
+import type { StateRows } from '../../../../raft/index.ts';
+import type { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
+import { addHash, hashPair, subtractHash } from '../../../api/format/digest.ts';
+import { readCheckedRow, writeCheckedRow } from '../format/checked-row.ts';
+import type { Table } from '../format/key-layout.ts';
+import { type RowReader, tableRows } from './slot-table.ts';
 
 const HASH_SEED = 0x3c6ef372;
 

@@ -5,9 +5,9 @@
  *   row := version:u8=1 crc:u32 kind:u8 round:f64 index:f64 revision:f64 clock_ms:f64
  *          keys:f64 bytes:f64 idempotency:f64 digest:16
  */
-import type { MoveId, SlotTotals } from '../../../../shardctrl/index.js';
-import { receiptKey, Table } from '../format/key-layout.js';
-import { decodeRow, MemoryTable, type RowFormat } from './memory-table.js';
+import type { MoveId, SlotTotals } from '../../../../shardctrl/index.ts';
+import { receiptKey, Table } from '../format/key-layout.ts';
+import { decodeRow, MemoryTable, type RowFormat } from './memory-table.ts';
 
 export interface Receipt {
   readonly kind: 'freeze' | 'install';

@@ -4,8 +4,8 @@
  *
  * Expiry is not recorded. A key is gone as soon as the shard's clock passes its time, whenever its row is removed.
  */
-import { intersectSlots, type SlotRanges } from '../../../../shardctrl/index.js';
-import { lockName } from '../format/txn-keys.js';
+import { intersectSlots, type SlotRanges } from '../../../../shardctrl/index.ts';
+import { lockName } from '../format/txn-keys.ts';
 
 /** The newest changes are kept up to at least this total size, and at most twice this size. */
 const KEPT_BYTES = 1024 * 1024;

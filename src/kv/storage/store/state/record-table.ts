@@ -3,15 +3,15 @@
  * idempotency filter consistent with them. A parameter `old` is the row currently stored.
  */
 
-import { ANY_REVISION, type KvRecord } from '../../../api/data/keys.js';
-import { reservedKindOf } from '../../../api/data/reserved-keys.js';
-import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
+import { ANY_REVISION, type KvRecord } from '../../../api/data/keys.ts';
+import { reservedKindOf } from '../../../api/data/reserved-keys.ts';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
 import {
   hashIdempotency,
   type IdempotencyId,
   idempotencyExpires,
   idempotencyFault,
-} from '../../../api/format/idempotency-codec.js';
+} from '../../../api/format/idempotency-codec.ts';
 import {
   decodeCheckedRecord,
   decodeRecord,
@@ -19,7 +19,7 @@ import {
   hashRecord,
   headFault,
   revisionOf,
-} from '../../../api/format/record-codec.js';
+} from '../../../api/format/record-codec.ts';
 import {
   encodeKeyExpiry,
   idempotencyRowKeyOf,
@@ -29,8 +29,8 @@ import {
   slotIndexKey,
   Table,
   tableStart,
-} from '../format/key-layout.js';
-import type { StoreState } from './store-state.js';
+} from '../format/key-layout.ts';
+import type { StoreState } from './store-state.ts';
 
 const NO_VALUE = Buffer.alloc(0);
 const READ_BYTES = 1024 * 1024;

@@ -1,5 +1,5 @@
 /** Loads the rows of synchronous commands and queries, so that they do not block on the disk. */
-import type { RowPins, StateRows } from '../../../../raft/index.js';
+import type { RowPins, StateRows } from '../../../../raft/index.ts';
 
 /** Returns false if the row is in memory now. Otherwise loads it and keeps it there while `loaded` runs. */
 export function loadRow({ loader }: StateRows, key: Uint8Array, loaded: (error?: Error) => void): boolean {

@@ -8,9 +8,9 @@
  * `crc` is the CRC32C of the block number and the runs. A block that never changed has no row.
  */
 
-import { crc32cOf } from '../../../../crc.js';
-import { MoveOutcome, SLOT_COUNT, type SlotRanges, SlotState } from '../../../../shardctrl/index.js';
-import { slotsWhere } from './slot-sets.js';
+import { crc32cOf } from '../../../../crc.ts';
+import { MoveOutcome, SLOT_COUNT, type SlotRanges, SlotState } from '../../../../shardctrl/index.ts';
+import { slotsWhere } from './slot-sets.ts';
 
 export const BLOCK_SLOTS = 256;
 export const BLOCKS: number = SLOT_COUNT / BLOCK_SLOTS;

@@ -2,10 +2,10 @@
  * Hashes the state and totals of one slot. A shard's hash is the sum of its slots' hashes, so it can be updated
  * incrementally. It is compared between replicas and never stored.
  */
-import { SLOT_COUNT, SlotState } from '../../../../shardctrl/index.js';
-import { hash, hashWords } from '../../../api/format/digest.js';
-import type { SlotArrays } from '../format/slot-totals.js';
-import type { SlotControl } from './slot-control.js';
+import { SLOT_COUNT, SlotState } from '../../../../shardctrl/index.ts';
+import { hash, hashWords } from '../../../api/format/digest.ts';
+import type { SlotArrays } from '../format/slot-totals.ts';
+import type { SlotControl } from './slot-control.ts';
 
 const HASH_SEED = 0x77c1a0f3;
 

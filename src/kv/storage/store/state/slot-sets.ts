@@ -1,5 +1,5 @@
 /** Selects slot ranges by slot state. */
-import { SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../../shardctrl/index.js';
+import { SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../../shardctrl/index.ts';
 
 /** Returns the slots whose entry in `states` passes `test`. */
 export function slotsWhere(states: Uint8Array, test: (state: number) => boolean): SlotRanges {

@@ -2,7 +2,7 @@
  * Combines each slot's migration state (`SlotControl`) with its record totals (`TotalsTable`). Both are flat arrays in
  * memory, and changes are written once per engine batch.
  */
-import type { StateEngine, StateRows } from '../../../../raft/index.js';
+import type { StateEngine, StateRows } from '../../../../raft/index.ts';
 import {
   type MoveId,
   type MoveOutcome,
@@ -10,15 +10,15 @@ import {
   type SlotRanges,
   SlotState,
   type SlotTotals,
-} from '../../../../shardctrl/index.js';
-import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
-import { addHash, addSum, digestText, subtractHash, subtractSum } from '../../../api/format/digest.js';
-import { controlKey, Table, tableStart } from '../format/key-layout.js';
-import { addTotals, asTotals, newSlotArrays } from '../format/slot-totals.js';
-import { DirtySlots } from './dirty-slots.js';
-import { BLOCK_SLOTS, BLOCKS, blockOf, FIELDS, SlotControl } from './slot-control.js';
-import { hashSlot } from './slot-hash.js';
-import { type JournalSize, TotalsTable } from './totals-table.js';
+} from '../../../../shardctrl/index.ts';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
+import { addHash, addSum, digestText, subtractHash, subtractSum } from '../../../api/format/digest.ts';
+import { controlKey, Table, tableStart } from '../format/key-layout.ts';
+import { addTotals, asTotals, newSlotArrays } from '../format/slot-totals.ts';
+import { DirtySlots } from './dirty-slots.ts';
+import { BLOCK_SLOTS, BLOCKS, blockOf, FIELDS, SlotControl } from './slot-control.ts';
+import { hashSlot } from './slot-hash.ts';
+import { type JournalSize, TotalsTable } from './totals-table.ts';
 
 /** The fields of a slot that a migration step changes. */
 export interface SlotStep {

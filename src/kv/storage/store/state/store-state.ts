@@ -5,33 +5,33 @@
  *   meta row := version:u8=1 crc:u32 layout:u8 level:u8 revision:f64 clock_ms:f64
  */
 
-import { crc32cOf } from '../../../../crc.js';
-import { asBuffer } from '../../../../raft/byte-reader.js';
+import { crc32cOf } from '../../../../crc.ts';
+import { asBuffer } from '../../../../raft/byte-reader.ts';
 import {
   type EngineRow,
   type Fork,
   type StateEngine,
   type StateRows,
   UnsupportedFormatError,
-} from '../../../../raft/index.js';
-import { FIRST_LEVEL, SlotState, slotOfKey } from '../../../../shardctrl/index.js';
-import { Reserved } from '../../../api/data/reserved-keys.js';
-import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
-import { digestText } from '../../../api/format/digest.js';
-import { keyOfRecord, LAYOUT_VERSION, META_KEY, Table, tableStart } from '../format/key-layout.js';
-import type { NotServing } from '../format/types.js';
-import { ChangeTable } from './change-table.js';
-import { DueHint } from './due-hint.js';
-import { Handoffs } from './handoffs.js';
-import { History } from './history.js';
-import { IdempotencyFilter } from './idempotency-filter.js';
-import { ImportHighWaterMarks } from './import-high-water-marks.js';
-import { Receipts } from './receipts.js';
-import { RecentChanges } from './recent-changes.js';
-import { SlotTable } from './slot-table.js';
-import type { JournalSize } from './totals-table.js';
-import { TxnTable } from './txn-table.js';
-import { UnownedRows } from './unowned-rows.js';
+} from '../../../../raft/index.ts';
+import { FIRST_LEVEL, SlotState, slotOfKey } from '../../../../shardctrl/index.ts';
+import { Reserved } from '../../../api/data/reserved-keys.ts';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
+import { digestText } from '../../../api/format/digest.ts';
+import { keyOfRecord, LAYOUT_VERSION, META_KEY, Table, tableStart } from '../format/key-layout.ts';
+import type { NotServing } from '../format/types.ts';
+import { ChangeTable } from './change-table.ts';
+import { DueHint } from './due-hint.ts';
+import { Handoffs } from './handoffs.ts';
+import { History } from './history.ts';
+import { IdempotencyFilter } from './idempotency-filter.ts';
+import { ImportHighWaterMarks } from './import-high-water-marks.ts';
+import { Receipts } from './receipts.ts';
+import { RecentChanges } from './recent-changes.ts';
+import { SlotTable } from './slot-table.ts';
+import type { JournalSize } from './totals-table.ts';
+import { TxnTable } from './txn-table.ts';
+import { UnownedRows } from './unowned-rows.ts';
 
 const LARGE_RECORD_BYTES = 32 * 1024;
 

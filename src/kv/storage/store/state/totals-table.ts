@@ -11,14 +11,14 @@
  * With the journal many writes share a row, and blocks are rewritten once in thousands of writes.
  */
 
-import { crc32cOf } from '../../../../crc.js';
-import type { EngineRow, StateRows } from '../../../../raft/index.js';
-import { SLOT_COUNT } from '../../../../shardctrl/index.js';
-import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
-import { journalKey, numberOfJournal, totalsKey } from '../format/key-layout.js';
-import type { SlotArrays } from '../format/slot-totals.js';
-import { DirtySlots } from './dirty-slots.js';
-import { BLOCK_SLOTS, BLOCKS, blockOf } from './slot-control.js';
+import { crc32cOf } from '../../../../crc.ts';
+import type { EngineRow, StateRows } from '../../../../raft/index.ts';
+import { SLOT_COUNT } from '../../../../shardctrl/index.ts';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
+import { journalKey, numberOfJournal, totalsKey } from '../format/key-layout.ts';
+import type { SlotArrays } from '../format/slot-totals.ts';
+import { DirtySlots } from './dirty-slots.ts';
+import { BLOCK_SLOTS, BLOCKS, blockOf } from './slot-control.ts';
 
 const FORMAT = 2;
 const HEAD_BYTES = 5;

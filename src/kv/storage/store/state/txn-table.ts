@@ -5,18 +5,18 @@
  *   prepared := id index:f64 clock_ms:f64 list(key) length:u32 part [list(range)]
  *   record   := id [anchor_slot:u16 decision]
  */
-import type { StateRows } from '../../../../raft/index.js';
-import { containsSlot, type SlotRanges } from '../../../../shardctrl/index.js';
-import type { KeyRange } from '../../../api/data/keys.js';
-import { readRange, writeRange } from '../../../api/format/range-codec.js';
-import { readKey, readList, writeList } from '../format/command-fields.js';
-import { Table, txnKey } from '../format/key-layout.js';
-import { hasNameIn, isInRanges, type LockRange, lockRange, type NameRange, reachSlots } from '../format/lock-ranges.js';
-import { readDecision, readId, writeDecision, writeId } from '../format/txn-codec.js';
-import { type LockKey, lockKey, lockName } from '../format/txn-keys.js';
-import type { Decision, TxnId } from '../format/txn-types.js';
-import { MemoryTable, type RowFormat } from './memory-table.js';
-import type { RowReader } from './slot-table.js';
+import type { StateRows } from '../../../../raft/index.ts';
+import { containsSlot, type SlotRanges } from '../../../../shardctrl/index.ts';
+import type { KeyRange } from '../../../api/data/keys.ts';
+import { readRange, writeRange } from '../../../api/format/range-codec.ts';
+import { readKey, readList, writeList } from '../format/command-fields.ts';
+import { Table, txnKey } from '../format/key-layout.ts';
+import { hasNameIn, isInRanges, type LockRange, lockRange, type NameRange, reachSlots } from '../format/lock-ranges.ts';
+import { readDecision, readId, writeDecision, writeId } from '../format/txn-codec.ts';
+import { type LockKey, lockKey, lockName } from '../format/txn-keys.ts';
+import type { Decision, TxnId } from '../format/txn-types.ts';
+import { MemoryTable, type RowFormat } from './memory-table.ts';
+import type { RowReader } from './slot-table.ts';
 
 export interface Prepared {
   readonly id: TxnId;

@@ -4,10 +4,10 @@
  *
  *   marker := bytes:f64 history_end:f64 slots:2048    -- one bit per slot; framed by checked-row.ts
  */
-import type { EngineRow, StateRows } from '../../../../raft/index.js';
-import { SLOT_COUNT, type SlotRanges } from '../../../../shardctrl/index.js';
-import { readCheckedRow, writeCheckedRow } from '../format/checked-row.js';
-import { historyKey, slotOfRow, Table, tableStart } from '../format/key-layout.js';
+import type { EngineRow, StateRows } from '../../../../raft/index.ts';
+import { SLOT_COUNT, type SlotRanges } from '../../../../shardctrl/index.ts';
+import { readCheckedRow, writeCheckedRow } from '../format/checked-row.ts';
+import { historyKey, slotOfRow, Table, tableStart } from '../format/key-layout.ts';
 
 const MARKER_KEY = tableStart(Table.Unowned);
 const BITMAP_BYTES = SLOT_COUNT / 8;

@@ -8,17 +8,17 @@
  *   record := key revision:f64 [version:f64 expires_ms:f64 lease:text type:text length:u32 value]    -- 0: missing
  *   text   := length:u16 bytes
  */
-import type { ByteReader } from '../../../../raft/byte-reader.js';
-import type { GroupId } from '../../../../raft/index.js';
-import { LEVEL_3, type LogPosition } from '../../../../shardctrl/index.js';
-import type { KvRecord } from '../../../api/data/keys.js';
-import type { ByteWriter } from '../../../api/format/byte-writer.js';
-import { MAX_TXN_RESULT_BYTES } from '../../../api/limits/cluster-limits.js';
-import { applyWrite } from '../commands/apply-write.js';
-import { defineCommand } from '../commands/definition.js';
-import { readList, readPosition, writeList, writePosition } from '../format/command-fields.js';
-import { readId, writeId, writeName } from '../format/txn-codec.js';
-import { keysOfMembers, lockName, writtenNames } from '../format/txn-keys.js';
+import type { ByteReader } from '../../../../raft/byte-reader.ts';
+import type { GroupId } from '../../../../raft/index.ts';
+import { LEVEL_3, type LogPosition } from '../../../../shardctrl/index.ts';
+import type { KvRecord } from '../../../api/data/keys.ts';
+import type { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { MAX_TXN_RESULT_BYTES } from '../../../api/limits/cluster-limits.ts';
+import { applyWrite } from '../commands/apply-write.ts';
+import { defineCommand } from '../commands/definition.ts';
+import { readList, readPosition, writeList, writePosition } from '../format/command-fields.ts';
+import { readId, writeId, writeName } from '../format/txn-codec.ts';
+import { keysOfMembers, lockName, writtenNames } from '../format/txn-keys.ts';
 import type {
   Committed,
   Decision,
@@ -28,17 +28,17 @@ import type {
   TxnPart,
   VotedRecord,
   WrittenPart,
-} from '../format/txn-types.js';
-import type { StoreState } from '../state/store-state.js';
-import { conclude, positionsOf, resultBytes } from './conclude.js';
-import { DetachedKey, type DetachedRecords } from './detached-keys.js';
-import { evaluate, type NotAdmitted, newEntriesOf, obstacle, remember, replay, write } from './execute.js';
-import { readResult } from './home-commands.js';
-import { DEFERRED, memberLoading, storedBytesCheck } from './member-loading.js';
-import { shiftPart } from './members.js';
-import { type Members, readMembers, readShift, writeMembers, writeShift } from './part-codec.js';
-import { recordingObstacle } from './refute.js';
-import { split } from './split.js';
+} from '../format/txn-types.ts';
+import type { StoreState } from '../state/store-state.ts';
+import { conclude, positionsOf, resultBytes } from './conclude.ts';
+import { DetachedKey, type DetachedRecords } from './detached-keys.ts';
+import { evaluate, type NotAdmitted, newEntriesOf, obstacle, remember, replay, write } from './execute.ts';
+import { readResult } from './home-commands.ts';
+import { DEFERRED, memberLoading, storedBytesCheck } from './member-loading.ts';
+import { shiftPart } from './members.ts';
+import { type Members, readMembers, readShift, writeMembers, writeShift } from './part-codec.ts';
+import { recordingObstacle } from './refute.ts';
+import { split } from './split.ts';
 
 export type ShardVote = SharedVote & { readonly shard: GroupId };
 

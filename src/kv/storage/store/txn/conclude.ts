@@ -1,12 +1,12 @@
 /** Combines the evaluations of a transaction's parts into its result. */
-import type { GroupId } from '../../../../raft/index.js';
-import { intersectSlots, type LogPosition, shardName, subtractSlots } from '../../../../shardctrl/index.js';
-import type { RangeCompare, TxnOp, TxnRequest } from '../../../api/data/keys.js';
-import { isRefusal } from '../../../api/data/op-traits.js';
-import { rangeHolds } from '../../../api/data/range-tally.js';
-import { MAX_TXN_RESULT_BYTES, txnRecordedBytesMax } from '../../../api/limits/cluster-limits.js';
-import { slotsOfRange } from '../format/lock-ranges.js';
-import type { Committed, Evaluation, Invalid, StepResult, Vote } from '../format/txn-types.js';
+import type { GroupId } from '../../../../raft/index.ts';
+import { intersectSlots, type LogPosition, shardName, subtractSlots } from '../../../../shardctrl/index.ts';
+import type { RangeCompare, TxnOp, TxnRequest } from '../../../api/data/keys.ts';
+import { isRefusal } from '../../../api/data/op-traits.ts';
+import { rangeHolds } from '../../../api/data/range-tally.ts';
+import { MAX_TXN_RESULT_BYTES, txnRecordedBytesMax } from '../../../api/limits/cluster-limits.ts';
+import { slotsOfRange } from '../format/lock-ranges.ts';
+import type { Committed, Evaluation, Invalid, StepResult, Vote } from '../format/txn-types.ts';
 
 /** A part with its evaluation. Results are matched by identity, so it must hold the transaction's own operations. */
 interface EvaluatedPart {

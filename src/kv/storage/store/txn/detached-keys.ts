@@ -1,10 +1,10 @@
 /** Runs writes on copies of records, to compute what a shard will store once it finishes a transaction. */
-import { asBuffer } from '../../../../raft/byte-reader.js';
-import type { KvRecord } from '../../../api/data/keys.js';
-import { isReserved } from '../../../api/data/reserved-keys.js';
-import type { ValueSource } from '../../../api/format/record-codec.js';
-import type { KeyAccess } from '../commands/write.js';
-import { lockName } from '../format/txn-keys.js';
+import { asBuffer } from '../../../../raft/byte-reader.ts';
+import type { KvRecord } from '../../../api/data/keys.ts';
+import { isReserved } from '../../../api/data/reserved-keys.ts';
+import type { ValueSource } from '../../../api/format/record-codec.ts';
+import type { KeyAccess } from '../commands/write.ts';
+import { lockName } from '../format/txn-keys.ts';
 
 /** By `LockKey.name`. Null for a missing key. */
 export type DetachedRecords = Map<string, KvRecord | null>;

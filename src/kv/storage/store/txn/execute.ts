@@ -2,27 +2,27 @@
  * The steps that one shard takes for its part of a transaction: admit, evaluate and write. The last two see the keys as
  * of the same time, so that a key cannot expire between them.
  */
-import type { RowPins } from '../../../../raft/index.js';
-import { slotOfKey } from '../../../../shardctrl/index.js';
-import type { Compare, KvRecord, TxnOp } from '../../../api/data/keys.js';
-import { entryKey } from '../../../api/data/log-keys.js';
-import { isRefusal } from '../../../api/data/op-traits.js';
-import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.js';
-import { entryKeysOf, entryTaken } from '../commands/append.js';
-import { applyWrite } from '../commands/apply-write.js';
-import { type Conflict, IdempotencyHandle, idempotencyRows } from '../commands/idempotency.js';
-import { KeyHandle } from '../commands/key-handle.js';
-import { type KeyAccess, protectsLocks } from '../commands/write.js';
-import { recordKey } from '../format/key-layout.js';
-import { nameRange } from '../format/lock-ranges.js';
-import { appendsOf, keysOf, keysOfOp, type LockKey, lockKey, lockName, writtenNames } from '../format/txn-keys.js';
-import type { Committed, Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.js';
-import { type Blocked, LOCKED } from '../format/types.js';
-import { loadInSteps, ROWS_PER_LOAD } from '../state/row-queries.js';
-import type { StoreState } from '../state/store-state.js';
-import { invalid, resultBytes } from './conclude.js';
-import { DetachedKey, type DetachedRecords } from './detached-keys.js';
-import type { Branch } from './members.js';
+import type { RowPins } from '../../../../raft/index.ts';
+import { slotOfKey } from '../../../../shardctrl/index.ts';
+import type { Compare, KvRecord, TxnOp } from '../../../api/data/keys.ts';
+import { entryKey } from '../../../api/data/log-keys.ts';
+import { isRefusal } from '../../../api/data/op-traits.ts';
+import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.ts';
+import { entryKeysOf, entryTaken } from '../commands/append.ts';
+import { applyWrite } from '../commands/apply-write.ts';
+import { type Conflict, IdempotencyHandle, idempotencyRows } from '../commands/idempotency.ts';
+import { KeyHandle } from '../commands/key-handle.ts';
+import { type KeyAccess, protectsLocks } from '../commands/write.ts';
+import { recordKey } from '../format/key-layout.ts';
+import { nameRange } from '../format/lock-ranges.ts';
+import { appendsOf, keysOf, keysOfOp, type LockKey, lockKey, lockName, writtenNames } from '../format/txn-keys.ts';
+import type { Committed, Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.ts';
+import { type Blocked, LOCKED } from '../format/types.ts';
+import { loadInSteps, ROWS_PER_LOAD } from '../state/row-queries.ts';
+import type { StoreState } from '../state/store-state.ts';
+import { invalid, resultBytes } from './conclude.ts';
+import { DetachedKey, type DetachedRecords } from './detached-keys.ts';
+import type { Branch } from './members.ts';
 
 /** The result of a part that was not evaluated. `Committed` is the replayed result of an earlier request. */
 export type NotAdmitted = Blocked | Conflict | Committed | Invalid;

@@ -9,18 +9,18 @@
  *   txn_forget  := list(id)
  */
 
-import { DecodeError } from '../../../../raft/byte-reader.js';
-import type { GroupId } from '../../../../raft/index.js';
-import { defineCommand } from '../commands/definition.js';
-import { readList, writeList } from '../format/command-fields.js';
-import { readDecision, readHome, readId, writeDecision, writeId } from '../format/txn-codec.js';
-import { isEmpty, keysOf } from '../format/txn-keys.js';
-import type { Committed, Decision, TxnId, TxnPart, Vote } from '../format/txn-types.js';
-import type { StoreState } from '../state/store-state.js';
-import { type NotAdmitted, partLoading, remember, rowsOfPart } from './execute.js';
-import { NO_SHIFT } from './members.js';
-import { decodePart, readPart, writePart } from './part-codec.js';
-import { commitPart, prepare } from './participant-commands.js';
+import { DecodeError } from '../../../../raft/byte-reader.ts';
+import type { GroupId } from '../../../../raft/index.ts';
+import { defineCommand } from '../commands/definition.ts';
+import { readList, writeList } from '../format/command-fields.ts';
+import { readDecision, readHome, readId, writeDecision, writeId } from '../format/txn-codec.ts';
+import { isEmpty, keysOf } from '../format/txn-keys.ts';
+import type { Committed, Decision, TxnId, TxnPart, Vote } from '../format/txn-types.ts';
+import type { StoreState } from '../state/store-state.ts';
+import { type NotAdmitted, partLoading, remember, rowsOfPart } from './execute.ts';
+import { NO_SHIFT } from './members.ts';
+import { decodePart, readPart, writePart } from './part-codec.ts';
+import { commitPart, prepare } from './participant-commands.ts';
 
 interface BeginCommand {
   readonly kind: 'txn_begin';

@@ -5,27 +5,27 @@
  *
  *   body := traits:u8 id max_value_bytes:u32 members
  */
-import { LEVEL_3 } from '../../../../shardctrl/index.js';
-import type { KvRecord } from '../../../api/data/keys.js';
-import { lockHolderOf, lockValue } from '../../../api/data/leases.js';
-import { ByteWriter } from '../../../api/format/byte-writer.js';
-import { decodeCheckedRecord, expiresOf, leaseOf, revisionOf, versionOf } from '../../../api/format/record-codec.js';
-import { defineCommand } from '../commands/definition.js';
-import { KeyHandle } from '../commands/key-handle.js';
-import { protectsLocks } from '../commands/write.js';
-import { recordKey } from '../format/key-layout.js';
-import { readId, writeId } from '../format/txn-codec.js';
-import { distinctKeys, keysOfMembers, type LockKey, readNames } from '../format/txn-keys.js';
-import type { Declined, SharedVote, TxnId, Verdict, VotedRecord } from '../format/txn-types.js';
-import { readRecord } from '../state/record-table.js';
-import type { StoreState } from '../state/store-state.js';
-import type { Prepared } from '../state/txn-table.js';
-import { resultBytes } from './conclude.js';
-import { obstacle } from './execute.js';
-import { DEFERRED, memberLoading, storedBytes, storedBytesCheck, TOO_LARGE } from './member-loading.js';
-import { membersOf } from './members.js';
-import { type Members, readMembers, traitsOfAll, writeMembers } from './part-codec.js';
-import { refute } from './refute.js';
+import { LEVEL_3 } from '../../../../shardctrl/index.ts';
+import type { KvRecord } from '../../../api/data/keys.ts';
+import { lockHolderOf, lockValue } from '../../../api/data/leases.ts';
+import { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { decodeCheckedRecord, expiresOf, leaseOf, revisionOf, versionOf } from '../../../api/format/record-codec.ts';
+import { defineCommand } from '../commands/definition.ts';
+import { KeyHandle } from '../commands/key-handle.ts';
+import { protectsLocks } from '../commands/write.ts';
+import { recordKey } from '../format/key-layout.ts';
+import { readId, writeId } from '../format/txn-codec.ts';
+import { distinctKeys, keysOfMembers, type LockKey, readNames } from '../format/txn-keys.ts';
+import type { Declined, SharedVote, TxnId, Verdict, VotedRecord } from '../format/txn-types.ts';
+import { readRecord } from '../state/record-table.ts';
+import type { StoreState } from '../state/store-state.ts';
+import type { Prepared } from '../state/txn-table.ts';
+import { resultBytes } from './conclude.ts';
+import { obstacle } from './execute.ts';
+import { DEFERRED, memberLoading, storedBytes, storedBytesCheck, TOO_LARGE } from './member-loading.ts';
+import { membersOf } from './members.ts';
+import { type Members, readMembers, traitsOfAll, writeMembers } from './part-codec.ts';
+import { refute } from './refute.ts';
 
 interface LockCommand extends Members {
   readonly kind: 'txn_lock';

@@ -1,11 +1,11 @@
 /** Bounds the records that one entry of a shared commit loads. A few small requests can name gigabytes of them. */
-import type { RowPins } from '../../../../raft/index.js';
-import { idempotencyRows } from '../commands/idempotency.js';
-import { recordKey } from '../format/key-layout.js';
-import { keysOfMembers } from '../format/txn-keys.js';
-import type { Declined, MemberParts } from '../format/txn-types.js';
-import { loadInSteps, ROWS_PER_LOAD } from '../state/row-queries.js';
-import type { StoreState } from '../state/store-state.js';
+import type { RowPins } from '../../../../raft/index.ts';
+import { idempotencyRows } from '../commands/idempotency.ts';
+import { recordKey } from '../format/key-layout.ts';
+import { keysOfMembers } from '../format/txn-keys.ts';
+import type { Declined, MemberParts } from '../format/txn-types.ts';
+import { loadInSteps, ROWS_PER_LOAD } from '../state/row-queries.ts';
+import type { StoreState } from '../state/store-state.ts';
 
 /** A record counts once for each member that names it, because each may read or rewrite it. */
 const MAX_STORED_BYTES = 16 * 1024 * 1024;

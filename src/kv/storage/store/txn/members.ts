@@ -1,9 +1,9 @@
 /** Treats the two kinds of commit alike: a solo commit is a list of one member. */
-import { ByteReader } from '../../../../raft/byte-reader.js';
-import type { TxnOp } from '../../../api/data/keys.js';
-import type { Decision, TimeShift, TxnPart } from '../format/txn-types.js';
-import type { Prepared } from '../state/txn-table.js';
-import { decodePart, type Members, readMembers } from './part-codec.js';
+import { ByteReader } from '../../../../raft/byte-reader.ts';
+import type { TxnOp } from '../../../api/data/keys.ts';
+import type { Decision, TimeShift, TxnPart } from '../format/txn-types.ts';
+import type { Prepared } from '../state/txn-table.ts';
+import { decodePart, type Members, readMembers } from './part-codec.ts';
 
 export const NO_SHIFT: TimeShift = { unixOffsetMs: 0, ttlMarginMs: 0 };
 

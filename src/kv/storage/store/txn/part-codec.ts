@@ -10,12 +10,12 @@
  *   shift   := unix_offset_ms:f64 ttl_margin_ms:f64    -- the offset may be negative
  */
 
-import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
-import type { Compare, TxnOp } from '../../../api/data/keys.js';
-import { ByteWriter } from '../../../api/format/byte-writer.js';
-import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
-import { readRangeCompare, writeRangeCompare } from '../../../api/format/range-codec.js';
-import { WRITES, WRITES_BY_TAG } from '../commands/apply-write.js';
+import { ByteReader, DecodeError } from '../../../../raft/byte-reader.ts';
+import type { Compare, TxnOp } from '../../../api/data/keys.ts';
+import { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.ts';
+import { readRangeCompare, writeRangeCompare } from '../../../api/format/range-codec.ts';
+import { WRITES, WRITES_BY_TAG } from '../commands/apply-write.ts';
 import {
   COMMAND_HEAD_BYTES,
   readIdempotencyKey,
@@ -24,9 +24,9 @@ import {
   Trait,
   writeIdempotencyKey,
   writeList,
-} from '../format/command-fields.js';
-import { isEmpty } from '../format/txn-keys.js';
-import type { MemberParts, TimeShift, TxnPart } from '../format/txn-types.js';
+} from '../format/command-fields.ts';
+import { isEmpty } from '../format/txn-keys.ts';
+import type { MemberParts, TimeShift, TxnPart } from '../format/txn-types.ts';
 
 const GET_TAG = 0;
 

@@ -4,16 +4,16 @@
  *   txn_prepare := part id
  *   txn_finish  := id [prepare_index:f64 outcome manifest]
  */
-import { defineCommand } from '../commands/definition.js';
-import { recordKey } from '../format/key-layout.js';
-import { readCommit, readId, writeCommit, writeId } from '../format/txn-codec.js';
-import { distinctKeys, keysOf } from '../format/txn-keys.js';
-import type { Decision, TxnId, TxnPart, Vote } from '../format/txn-types.js';
-import type { StoreState } from '../state/store-state.js';
-import type { Prepared } from '../state/txn-table.js';
-import { admit, evaluate, type NotAdmitted, newEntriesOf, partLoading, write } from './execute.js';
-import { branchesOf, membersOf } from './members.js';
-import { encodePart, type Members, readNonEmptyPart, writePart } from './part-codec.js';
+import { defineCommand } from '../commands/definition.ts';
+import { recordKey } from '../format/key-layout.ts';
+import { readCommit, readId, writeCommit, writeId } from '../format/txn-codec.ts';
+import { distinctKeys, keysOf } from '../format/txn-keys.ts';
+import type { Decision, TxnId, TxnPart, Vote } from '../format/txn-types.ts';
+import type { StoreState } from '../state/store-state.ts';
+import type { Prepared } from '../state/txn-table.ts';
+import { admit, evaluate, type NotAdmitted, newEntriesOf, partLoading, write } from './execute.ts';
+import { branchesOf, membersOf } from './members.ts';
+import { encodePart, type Members, readNonEmptyPart, writePart } from './part-codec.ts';
 
 interface PrepareCommand {
   readonly kind: 'txn_prepare';

@@ -4,14 +4,14 @@
  * A shard applies nothing while it loads the rows of an entry, so an entry can only read a few rows of each range
  * (`loadedRangeVote`). Any other range is read beside the log (`readRangeVote`), under a range lock or by a snapshot read.
  */
-import type { EngineRange, EngineRow, ViewableRows } from '../../../../raft/index.js';
-import { isLastPage } from '../../../../raft/sorted-rows.js';
-import { ALL_SLOTS } from '../../../../shardctrl/index.js';
-import type { KeyRange, RangeCompare } from '../../../api/data/keys.js';
-import { keysToRead, TallyCounter } from '../../../api/data/range-tally.js';
-import { RESERVED_START } from '../../../api/data/reserved-keys.js';
-import { expiresOf, revisionOf } from '../../../api/format/record-codec.js';
-import { MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.js';
+import type { EngineRange, EngineRow, ViewableRows } from '../../../../raft/index.ts';
+import { isLastPage } from '../../../../raft/sorted-rows.ts';
+import { ALL_SLOTS } from '../../../../shardctrl/index.ts';
+import type { KeyRange, RangeCompare } from '../../../api/data/keys.ts';
+import { keysToRead, TallyCounter } from '../../../api/data/range-tally.ts';
+import { RESERVED_START } from '../../../api/data/reserved-keys.ts';
+import { expiresOf, revisionOf } from '../../../api/format/record-codec.ts';
+import { MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.ts';
 import {
   isVisible,
   type RangeReads,
@@ -20,11 +20,11 @@ import {
   servedSlotsOf,
   type View,
   viewOf,
-} from '../commands/list.js';
-import { keyAfter, keyOfRecord, recordKey } from '../format/key-layout.js';
-import type { Invalid, RangeVote, TxnPart } from '../format/txn-types.js';
-import type { StoreState } from '../state/store-state.js';
-import { invalid } from './conclude.js';
+} from '../commands/list.ts';
+import { keyAfter, keyOfRecord, recordKey } from '../format/key-layout.ts';
+import type { Invalid, RangeVote, TxnPart } from '../format/txn-types.ts';
+import type { StoreState } from '../state/store-state.ts';
+import { invalid } from './conclude.ts';
 
 /** What one entry may load: of each range, the keys that it needs and some more, in case these have expired. */
 const ENTRY = { maxRanges: 8, maxKeys: 256, spareRows: 8, maxBytes: 64 * 1024 } as const;

@@ -1,14 +1,14 @@
 /** Evaluates a shard's part of a read-only transaction on the applied state, without a log entry. */
 
-import { expiresOf } from '../../../api/format/record-codec.js';
-import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.js';
-import { recordKey } from '../format/key-layout.js';
-import type { LockKey } from '../format/txn-keys.js';
-import type { Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.js';
-import { queryRecord, readRecord } from '../state/record-table.js';
-import { queryRows } from '../state/row-queries.js';
-import type { StoreState } from '../state/store-state.js';
-import { evaluate, getResult, type NotAdmitted, partLoading, replay, TOO_MUCH_STORED } from './execute.js';
+import { expiresOf } from '../../../api/format/record-codec.ts';
+import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.ts';
+import { recordKey } from '../format/key-layout.ts';
+import type { LockKey } from '../format/txn-keys.ts';
+import type { Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.ts';
+import { queryRecord, readRecord } from '../state/record-table.ts';
+import { queryRows } from '../state/row-queries.ts';
+import type { StoreState } from '../state/store-state.ts';
+import { evaluate, getResult, type NotAdmitted, partLoading, replay, TOO_MUCH_STORED } from './execute.ts';
 
 export interface ReadPart {
   readonly kind: 'read';

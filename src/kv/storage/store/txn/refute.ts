@@ -2,14 +2,14 @@
  * A shard *refutes* a transaction if it finds a comparison false and the failure branch only reads keys of that shard.
  * The transaction is then a read at that position of the shard's log, and needs neither locks nor its other shards.
  */
-import type { Compare } from '../../../api/data/keys.js';
-import { KeyHandle } from '../commands/key-handle.js';
-import { recordKey } from '../format/key-layout.js';
-import { type LockKey, lockKey } from '../format/txn-keys.js';
-import type { Evaluation, TxnPart } from '../format/txn-types.js';
-import { type Blocked, LOCKED } from '../format/types.js';
-import type { StoreState } from '../state/store-state.js';
-import { evaluate, obstacle } from './execute.js';
+import type { Compare } from '../../../api/data/keys.ts';
+import { KeyHandle } from '../commands/key-handle.ts';
+import { recordKey } from '../format/key-layout.ts';
+import { type LockKey, lockKey } from '../format/txn-keys.ts';
+import type { Evaluation, TxnPart } from '../format/txn-types.ts';
+import { type Blocked, LOCKED } from '../format/types.ts';
+import type { StoreState } from '../state/store-state.ts';
+import { evaluate, obstacle } from './execute.ts';
 
 /** Excludes wide transactions, because their records may be too large to load. */
 export const isRefutable = ({ compare, failure, limitsStoredBytes }: TxnPart): boolean =>

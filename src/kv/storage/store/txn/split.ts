@@ -1,7 +1,7 @@
 /** Divides a transaction among the shards that own its keys. */
-import type { GroupId } from '../../../../raft/index.js';
-import type { Compare, KeyRange, RangeCompare, TxnOp } from '../../../api/data/keys.js';
-import type { TxnPart } from '../format/txn-types.js';
+import type { GroupId } from '../../../../raft/index.ts';
+import type { Compare, KeyRange, RangeCompare, TxnOp } from '../../../api/data/keys.ts';
+import type { TxnPart } from '../format/txn-types.ts';
 
 export interface ShardPart {
   readonly shard: GroupId;

@@ -5,21 +5,21 @@
  *
  *   body := part shard:u32
  */
-import type { GroupId } from '../../../../raft/index.js';
-import { eachSlot, LEVEL_3 } from '../../../../shardctrl/index.js';
-import type { KeyRange } from '../../../api/data/keys.js';
-import { defineCommand } from '../commands/definition.js';
-import { slotsOfRange } from '../format/lock-ranges.js';
-import { keysOf } from '../format/txn-keys.js';
-import type { Declined, TxnPart } from '../format/txn-types.js';
-import type { Blocked } from '../format/types.js';
-import type { StoreState } from '../state/store-state.js';
-import { commitRevision, conclude } from './conclude.js';
-import { admit, evaluate, type NotAdmitted, partLoading, remember, write } from './execute.js';
-import { TOO_LARGE } from './member-loading.js';
-import { readNonEmptyPart, writePart } from './part-codec.js';
-import { loadedRangeVote, rangesToLoad } from './range-votes.js';
-import { recordingObstacle, refute } from './refute.js';
+import type { GroupId } from '../../../../raft/index.ts';
+import { eachSlot, LEVEL_3 } from '../../../../shardctrl/index.ts';
+import type { KeyRange } from '../../../api/data/keys.ts';
+import { defineCommand } from '../commands/definition.ts';
+import { slotsOfRange } from '../format/lock-ranges.ts';
+import { keysOf } from '../format/txn-keys.ts';
+import type { Declined, TxnPart } from '../format/txn-types.ts';
+import type { Blocked } from '../format/types.ts';
+import type { StoreState } from '../state/store-state.ts';
+import { commitRevision, conclude } from './conclude.ts';
+import { admit, evaluate, type NotAdmitted, partLoading, remember, write } from './execute.ts';
+import { TOO_LARGE } from './member-loading.ts';
+import { readNonEmptyPart, writePart } from './part-codec.ts';
+import { loadedRangeVote, rangesToLoad } from './range-votes.ts';
+import { recordingObstacle, refute } from './refute.ts';
 
 interface TxnCommand {
   readonly kind: 'txn';

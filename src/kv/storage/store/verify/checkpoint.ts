@@ -4,7 +4,7 @@
  *
  * A scan uses about 5 MiB regardless of shard size. LevelDB cannot reclaim space while a checkpoint is open.
  */
-import type { EngineSnapshot } from '../../../../raft/index.js';
+import type { EngineSnapshot } from '../../../../raft/index.ts';
 import {
   ALL_SLOTS,
   NO_SLOTS,
@@ -13,18 +13,18 @@ import {
   type SlotTotals,
   slotsOf,
   unionSlots,
-} from '../../../../shardctrl/index.js';
-import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
-import { idempotencyStart, slotIndexKey } from '../format/key-layout.js';
-import { type SlotArrays, totalsOf } from '../format/slot-totals.js';
-import { BLOCK_SLOTS, BLOCKS } from '../state/slot-control.js';
-import { eachRow, type ScanPace, type ScanSource } from './each-row.js';
-import { type Finding, Findings } from './findings.js';
-import { hashMemoryState, type MemoryState } from './memory-state.js';
-import { listRecords, type RecordListing } from './record-listing.js';
-import { RecordScan } from './record-scan.js';
-import { checkRecords, checkStoredState, describeLeftovers } from './state-checks.js';
-import { readStoredState, type StoredState } from './stored-state.js';
+} from '../../../../shardctrl/index.ts';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
+import { idempotencyStart, slotIndexKey } from '../format/key-layout.ts';
+import { type SlotArrays, totalsOf } from '../format/slot-totals.ts';
+import { BLOCK_SLOTS, BLOCKS } from '../state/slot-control.ts';
+import { eachRow, type ScanPace, type ScanSource } from './each-row.ts';
+import { type Finding, Findings } from './findings.ts';
+import { hashMemoryState, type MemoryState } from './memory-state.ts';
+import { listRecords, type RecordListing } from './record-listing.ts';
+import { RecordScan } from './record-scan.ts';
+import { checkRecords, checkStoredState, describeLeftovers } from './state-checks.ts';
+import { readStoredState, type StoredState } from './stored-state.ts';
 
 export interface CheckpointRequest {
   /** Whether to scan all records in addition to the metadata. */

@@ -1,8 +1,8 @@
 /** Scans a range of rows in pages. */
-import type { EngineRow, Work } from '../../../../raft/index.js';
-import { keyAfter } from '../format/key-layout.js';
-import type { RowReader } from '../state/slot-table.js';
-import type { RowSet } from '../state/unowned-rows.js';
+import type { EngineRow, Work } from '../../../../raft/index.ts';
+import { keyAfter } from '../format/key-layout.ts';
+import type { RowReader } from '../state/slot-table.ts';
+import type { RowSet } from '../state/unowned-rows.ts';
 
 /** An engine snapshot, and the rows in it that scans skip. */
 export interface ScanSource extends RowReader {

@@ -2,7 +2,7 @@
  * Collects the problems found in one replica. Identical messages for different slots merge into one finding. All
  * findings are counted and the first 100 are kept. The kinds are part of the HTTP API.
  */
-import { NO_SLOTS, normalizeSlots, type SlotRange, type SlotRanges } from '../../../../shardctrl/index.js';
+import { NO_SLOTS, normalizeSlots, type SlotRange, type SlotRanges } from '../../../../shardctrl/index.ts';
 
 type FindingKind =
   /** A row is corrupt: its checksum, format or key is invalid. */

@@ -2,8 +2,8 @@
  * Checks the slot index and expiry index against the records, in constant memory. Each expected row adds its hash to
  * a per-slot sum and each row found subtracts it, so a non-zero sum reveals a difference.
  */
-import { SLOT_COUNT } from '../../../../shardctrl/index.js';
-import { addHash, hashPair, subtractHash } from '../../../api/format/digest.js';
+import { SLOT_COUNT } from '../../../../shardctrl/index.ts';
+import { addHash, hashPair, subtractHash } from '../../../api/format/digest.ts';
 
 type IndexKind = 'index' | 'expiry';
 

@@ -5,8 +5,8 @@
  *   body := length:u16 ascii
  */
 
-import { DecodeError } from '../../../../raft/byte-reader.js';
-import { defineCommand } from '../commands/definition.js';
+import { DecodeError } from '../../../../raft/byte-reader.ts';
+import { defineCommand } from '../commands/definition.ts';
 
 export interface MarkCommand {
   readonly kind: 'mark';

@@ -3,13 +3,13 @@
  * follows later, in slices.
  */
 
-import { addSum, digestText } from '../../../api/format/digest.js';
-import { copySlotArrays, type SlotArrays } from '../format/slot-totals.js';
-import { BLOCK_SLOTS, BLOCKS, type SlotControl } from '../state/slot-control.js';
-import { hashSlot } from '../state/slot-hash.js';
-import { type Meta, type StoreState, stateHashOf } from '../state/store-state.js';
-import type { RowSet } from '../state/unowned-rows.js';
-import type { ScanPace } from './each-row.js';
+import { addSum, digestText } from '../../../api/format/digest.ts';
+import { copySlotArrays, type SlotArrays } from '../format/slot-totals.ts';
+import { BLOCK_SLOTS, BLOCKS, type SlotControl } from '../state/slot-control.ts';
+import { hashSlot } from '../state/slot-hash.ts';
+import { type Meta, type StoreState, stateHashOf } from '../state/store-state.ts';
+import type { RowSet } from '../state/unowned-rows.ts';
+import type { ScanPace } from './each-row.ts';
 
 export interface MemoryState {
   readonly index: number;

@@ -2,10 +2,10 @@
  * Lists the records of suspect slots, so that a verification report can name the keys that differ. Scans the whole
  * record table, because a record may be missing from the slot index.
  */
-import { containsSlot, type SlotRanges, slotOfKey } from '../../../../shardctrl/index.js';
-import { digestText, hash } from '../../../api/format/digest.js';
-import { hashIdempotency, idempotencyFault, parseIdempotencyId } from '../../../api/format/idempotency-codec.js';
-import { hashRecord, headFault, recordFault, revisionOf } from '../../../api/format/record-codec.js';
+import { containsSlot, type SlotRanges, slotOfKey } from '../../../../shardctrl/index.ts';
+import { digestText, hash } from '../../../api/format/digest.ts';
+import { hashIdempotency, idempotencyFault, parseIdempotencyId } from '../../../api/format/idempotency-codec.ts';
+import { hashRecord, headFault, recordFault, revisionOf } from '../../../api/format/record-codec.ts';
 import {
   idempotencyStart,
   idOfIdempotencyRow,
@@ -14,8 +14,8 @@ import {
   slotIndexKey,
   Table,
   tableStart,
-} from '../format/key-layout.js';
-import { eachRow, type ScanPace, type ScanSource } from './each-row.js';
+} from '../format/key-layout.ts';
+import { eachRow, type ScanPace, type ScanSource } from './each-row.ts';
 
 export interface ListedRecord {
   readonly slot: number;

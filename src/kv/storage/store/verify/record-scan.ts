@@ -1,8 +1,8 @@
 /** Scans all records and index rows of a checkpoint, verifies their checksums and recomputes each slot's totals. */
-import type { EngineRow } from '../../../../raft/index.js';
-import { SLOT_COUNT, slotOfKey } from '../../../../shardctrl/index.js';
-import { hashIdempotency, idempotencyFault } from '../../../api/format/idempotency-codec.js';
-import { expiresOf, hashRecord, headFault, revisionOf, slotOf, valueFault } from '../../../api/format/record-codec.js';
+import type { EngineRow } from '../../../../raft/index.ts';
+import { SLOT_COUNT, slotOfKey } from '../../../../shardctrl/index.ts';
+import { hashIdempotency, idempotencyFault } from '../../../api/format/idempotency-codec.ts';
+import { expiresOf, hashRecord, headFault, revisionOf, slotOf, valueFault } from '../../../api/format/record-codec.ts';
 import {
   encodeKeyExpiry,
   idOfIdempotencyRow,
@@ -12,13 +12,13 @@ import {
   subjectOfExpiry,
   Table,
   tableStart,
-} from '../format/key-layout.js';
-import { newSlotArrays, type SlotArrays } from '../format/slot-totals.js';
-import { SLOT_INDEX_ROWS } from '../state/record-table.js';
-import { eachRow, type ScanPace, type ScanSource } from './each-row.js';
-import type { Findings } from './findings.js';
-import { IndexCheck } from './index-check.js';
-import { countRecord } from './slot-arrays.js';
+} from '../format/key-layout.ts';
+import { newSlotArrays, type SlotArrays } from '../format/slot-totals.ts';
+import { SLOT_INDEX_ROWS } from '../state/record-table.ts';
+import { eachRow, type ScanPace, type ScanSource } from './each-row.ts';
+import type { Findings } from './findings.ts';
+import { IndexCheck } from './index-check.ts';
+import { countRecord } from './slot-arrays.ts';
 
 const TIME_BYTES = 9;
 const MIN_ID_BYTES = 5;

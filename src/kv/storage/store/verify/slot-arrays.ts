@@ -1,6 +1,6 @@
 /** Fills and compares arrays of slot totals. */
-import { addHash } from '../../../api/format/digest.js';
-import type { SlotArrays } from '../format/slot-totals.js';
+import { addHash } from '../../../api/format/digest.ts';
+import type { SlotArrays } from '../format/slot-totals.ts';
 
 /** Adds a record to a slot's totals. If `hashed`, its hash must be in `hash` (see digest.ts). */
 export function countRecord(totals: SlotArrays, slot: number, bytes: number, isKey: boolean, hashed: boolean): void {

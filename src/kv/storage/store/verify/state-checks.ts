@@ -1,11 +1,11 @@
 /** Compares the rows read from a checkpoint with the in-memory state at the same log index. */
-import { MoveOutcome, SLOT_COUNT, type SlotRanges, SlotState, slotsOf } from '../../../../shardctrl/index.js';
-import type { SlotArrays } from '../format/slot-totals.js';
-import type { Findings } from './findings.js';
-import type { MemoryState } from './memory-state.js';
-import type { RecordScan } from './record-scan.js';
-import { sameCounts, sameDigest } from './slot-arrays.js';
-import type { StoredState } from './stored-state.js';
+import { MoveOutcome, SLOT_COUNT, type SlotRanges, SlotState, slotsOf } from '../../../../shardctrl/index.ts';
+import type { SlotArrays } from '../format/slot-totals.ts';
+import type { Findings } from './findings.ts';
+import type { MemoryState } from './memory-state.ts';
+import type { RecordScan } from './record-scan.ts';
+import { sameCounts, sameDigest } from './slot-arrays.ts';
+import type { StoredState } from './stored-state.ts';
 
 const singleSlot = (slot: number): SlotRanges => [[slot, slot]];
 const counted = (count: number, what: string): string => `${count} ${what}${count === 1 ? '' : 's'}`;

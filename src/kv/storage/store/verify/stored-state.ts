@@ -1,14 +1,14 @@
 /** Loads from a checkpoint the metadata that a replica would load at open. */
 
-import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
-import { digestText } from '../../../api/format/digest.js';
-import { META_KEY, Table, tableStart } from '../format/key-layout.js';
-import { ChangeTable } from '../state/change-table.js';
-import { Handoffs } from '../state/handoffs.js';
-import { Receipts } from '../state/receipts.js';
-import { type RowReader, SlotTable } from '../state/slot-table.js';
-import { decodeMeta, type Meta } from '../state/store-state.js';
-import { TxnTable } from '../state/txn-table.js';
+import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
+import { digestText } from '../../../api/format/digest.ts';
+import { META_KEY, Table, tableStart } from '../format/key-layout.ts';
+import { ChangeTable } from '../state/change-table.ts';
+import { Handoffs } from '../state/handoffs.ts';
+import { Receipts } from '../state/receipts.ts';
+import { type RowReader, SlotTable } from '../state/slot-table.ts';
+import { decodeMeta, type Meta } from '../state/store-state.ts';
+import { TxnTable } from '../state/txn-table.ts';
 
 export interface StoredState {
   readonly slots: SlotTable;

@@ -2,8 +2,8 @@
 import { fromHttp } from '@aws-sdk/credential-provider-http';
 import { fromIni } from '@aws-sdk/credential-provider-ini';
 import { fromTokenFile } from '@aws-sdk/credential-provider-web-identity';
-import { systemClock } from '../../../client/system-ports.js';
-import { BackupError, CredentialsError } from './target.js';
+import { systemClock } from '../../../client/system-ports.ts';
+import { BackupError, CredentialsError } from './target.ts';
 
 /** Keys from a file have no expiry time. Reading them again moves the command to new keys before the old ones end. */
 const REREAD_MS = 60_000;

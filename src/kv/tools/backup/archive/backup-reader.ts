@@ -1,17 +1,17 @@
 /** Reads and verifies a backup, a few files at a time. Every method rejects with `BackupError`. */
 import { gunzipSync } from 'node:zlib';
-import { DecodeError } from '../../../../raft/byte-reader.js';
-import { containsSlot } from '../../../../shardctrl/model/slot-ranges.js';
-import { decodeStoredItem, RecordTally, shiftExpiry, splitRecords } from '../../../api/format/backup-page.js';
-import { kindOfPageRecord, nameOfPageRecord, PageKind, rowOfPageRecord } from '../../../api/format/page-codec.js';
-import { decodeRecord } from '../../../api/format/record-codec.js';
-import type { StoredItem } from '../../../api/format/restorable.js';
-import { Cipher, sha256 } from './cipher.js';
-import { DuplicateKeys } from './duplicate-keys.js';
-import { LeasedRecords } from './leased-records.js';
-import { type DataFile, decodeManifest, MANIFEST_FILE, type Manifest } from './manifest.js';
-import { ALL_NAMES, isInRange, type NameRange } from './name-range.js';
-import { BackupError, MAX_FILE_BYTES, NoBackupError, readAhead, type Target } from './target.js';
+import { DecodeError } from '../../../../raft/byte-reader.ts';
+import { containsSlot } from '../../../../shardctrl/model/slot-ranges.ts';
+import { decodeStoredItem, RecordTally, shiftExpiry, splitRecords } from '../../../api/format/backup-page.ts';
+import { kindOfPageRecord, nameOfPageRecord, PageKind, rowOfPageRecord } from '../../../api/format/page-codec.ts';
+import { decodeRecord } from '../../../api/format/record-codec.ts';
+import type { StoredItem } from '../../../api/format/restorable.ts';
+import { Cipher, sha256 } from './cipher.ts';
+import { DuplicateKeys } from './duplicate-keys.ts';
+import { LeasedRecords } from './leased-records.ts';
+import { type DataFile, decodeManifest, MANIFEST_FILE, type Manifest } from './manifest.ts';
+import { ALL_NAMES, isInRange, type NameRange } from './name-range.ts';
+import { BackupError, MAX_FILE_BYTES, NoBackupError, readAhead, type Target } from './target.ts';
 
 const MAX_GUNZIP_CHUNK_BYTES = 1024 * 1024;
 

@@ -1,9 +1,9 @@
 /** Writes a backup: the data files of each shard, then the manifest. Without a manifest, the files are no backup. */
 import { promisify } from 'node:util';
 import { constants, gzip, type ZlibOptions } from 'node:zlib';
-import { Cipher, newBackupId, sha256 } from './cipher.js';
-import { type DataFile, encodeManifest, MANIFEST_FILE, type Manifest } from './manifest.js';
-import { BackupError, type Target } from './target.js';
+import { Cipher, newBackupId, sha256 } from './cipher.ts';
+import { type DataFile, encodeManifest, MANIFEST_FILE, type Manifest } from './manifest.ts';
+import { BackupError, type Target } from './target.ts';
 
 /** A file ends with the page that brings it to this size, before compression. */
 const FILE_BYTES = 4 * 1024 * 1024;

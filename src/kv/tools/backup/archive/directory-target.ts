@@ -3,8 +3,8 @@ import { randomInt } from 'node:crypto';
 import { constants, existsSync, lstatSync } from 'node:fs';
 import { mkdir, open, readdir, rm, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { renamePath, syncDirectory } from '../../../../file-system.js';
-import { type Folder, MAX_FILE_BYTES, type Storage, StorageError } from './target.js';
+import { renamePath, syncDirectory } from '../../../../file-system.ts';
+import { type Folder, MAX_FILE_BYTES, type Storage, StorageError } from './target.ts';
 
 export class DirectoryTarget implements Storage {
   readonly location: string;

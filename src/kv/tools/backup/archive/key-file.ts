@@ -1,6 +1,6 @@
 /** Reads the secret from which a backup's encryption key is derived. */
 import { readFile } from 'node:fs/promises';
-import { BackupError } from './target.js';
+import { BackupError } from './target.ts';
 
 const MIN_SECRET_BYTES = 32;
 

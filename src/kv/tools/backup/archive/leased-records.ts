@@ -1,7 +1,7 @@
 /** Finds the records that a restore leaves out. See "Authority" in docs/design/backup.md. */
-import { isReserved, Reserved, reservedKindOf } from '../../../api/data/reserved-keys.js';
-import { keyOfPageRecord, kindOfPageRecord, PageKind, rowOfPageRecord } from '../../../api/format/page-codec.js';
-import { leaseOf } from '../../../api/format/record-codec.js';
+import { isReserved, Reserved, reservedKindOf } from '../../../api/data/reserved-keys.ts';
+import { keyOfPageRecord, kindOfPageRecord, PageKind, rowOfPageRecord } from '../../../api/format/page-codec.ts';
+import { leaseOf } from '../../../api/format/record-codec.ts';
 
 const SAMPLE_KEYS = 100;
 

@@ -1,6 +1,6 @@
 /** Finds the backups at and below a location. Reads only their manifests, so `complete` does not mean intact. */
-import { decodeEnvelope, decodeManifest, KeyError, MANIFEST_FILE, type Manifest } from './manifest.js';
-import { BackupError, type Folder, folderOf, type Storage } from './target.js';
+import { decodeEnvelope, decodeManifest, KeyError, MANIFEST_FILE, type Manifest } from './manifest.ts';
+import { BackupError, type Folder, folderOf, type Storage } from './target.ts';
 
 /** Reaches `CLUSTER/TIMESTAMP`, without searching a whole file system after a mistyped path. */
 const MAX_DEPTH = 2;

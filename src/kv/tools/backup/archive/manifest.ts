@@ -1,14 +1,14 @@
 /** Encodes the manifest, which completes a backup and lists its files. See "Format" in docs/design/backup.md. */
 import * as z from 'zod';
-import { NEWEST_LEVEL } from '../../../../shardctrl/model/feature-level.js';
-import { countSlots, isNormalized, normalizeSlots, SLOT_COUNT } from '../../../../shardctrl/model/slot-ranges.js';
-import { ancestors, clusterId, MAX_REVISION } from '../../../api/admin/restore.js';
-import { accessSnapshot } from '../../../api/admin/roles-and-tokens.js';
-import { boundedArray, type Infer, shardId } from '../../../api/admin/schemas.js';
-import { settingsSnapshot } from '../../../api/admin/settings.js';
-import { exceededJsonLimit } from '../../../api/limits/json-shape.js';
-import { CIPHER, Cipher, sha256 } from './cipher.js';
-import { BackupError, MAX_FILE_BYTES, StorageError } from './target.js';
+import { NEWEST_LEVEL } from '../../../../shardctrl/model/feature-level.ts';
+import { countSlots, isNormalized, normalizeSlots, SLOT_COUNT } from '../../../../shardctrl/model/slot-ranges.ts';
+import { ancestors, clusterId, MAX_REVISION } from '../../../api/admin/restore.ts';
+import { accessSnapshot } from '../../../api/admin/roles-and-tokens.ts';
+import { boundedArray, type Infer, shardId } from '../../../api/admin/schemas.ts';
+import { settingsSnapshot } from '../../../api/admin/settings.ts';
+import { exceededJsonLimit } from '../../../api/limits/json-shape.ts';
+import { CIPHER, Cipher, sha256 } from './cipher.ts';
+import { BackupError, MAX_FILE_BYTES, StorageError } from './target.ts';
 
 export const MANIFEST_FILE = 'manifest.json';
 const FORMAT = 'quorate-backup';

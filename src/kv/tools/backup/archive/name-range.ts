@@ -1,7 +1,7 @@
 /** Selects keys of a backup. A key's name is its bytes as a Latin-1 string, so names sort as keys do. */
-import { rangeOf } from '../../../api/data/key-range.js';
-import { RESERVED_START } from '../../../api/data/reserved-keys.js';
-import type { WatchFilter } from '../../../api/watch/watch.js';
+import { rangeOf } from '../../../api/data/key-range.ts';
+import { RESERVED_START } from '../../../api/data/reserved-keys.ts';
+import type { WatchFilter } from '../../../api/watch/watch.ts';
 
 /** One key, or all keys with a prefix. */
 export type Selection = WatchFilter & { readonly kind: 'key' | 'prefix' };

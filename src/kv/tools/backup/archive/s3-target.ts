@@ -4,8 +4,8 @@ import https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { type BucketItem, Client, type ClientOptions, S3Error } from 'minio';
-import { AwsCredentials, type Credentials } from './aws-credentials.js';
-import { BackupError, CredentialsError, type Folder, MAX_FILE_BYTES, type Storage, StorageError } from './target.js';
+import { AwsCredentials, type Credentials } from './aws-credentials.ts';
+import { BackupError, CredentialsError, type Folder, MAX_FILE_BYTES, type Storage, StorageError } from './target.ts';
 
 const IDLE_TIMEOUT_MS = 30_000;
 const RETRY_DELAYS_MS = [100, 400, 1_600, 3_200];

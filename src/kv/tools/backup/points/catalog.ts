@@ -2,11 +2,11 @@
  * Finds the restore points of a target and links them into chains. It reads only the names of their files and the
  * manifests of the bases, so a point that counts as restorable may still be corrupt.
  */
-import { inspect } from '../archive/list-backups.js';
-import { isDamage, MANIFEST_FILE } from '../archive/manifest.js';
-import { type Folder, readAhead, type Storage } from '../archive/target.js';
-import { sumOf } from '../create-backup.js';
-import { baseFolder, HOUR_MS, MARKER_SUFFIX, parseName, pointFolder, readPoint } from './point-file.js';
+import { inspect } from '../archive/list-backups.ts';
+import { isDamage, MANIFEST_FILE } from '../archive/manifest.ts';
+import { type Folder, readAhead, type Storage } from '../archive/target.ts';
+import { sumOf } from '../create-backup.ts';
+import { baseFolder, HOUR_MS, MARKER_SUFFIX, parseName, pointFolder, readPoint } from './point-file.ts';
 
 const BASE_NAME = /^\d{1,15}-[0-9a-f]{16}$/;
 const DATA_FILE = /^([0-9a-f]{16})-(?:changes|leases)-\d{6,}\.gz(?:\.enc)?$/;

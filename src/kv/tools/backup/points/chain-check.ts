@@ -1,12 +1,12 @@
 /** Compares the stored files of a chain with their checksums. See "Corruption" in docs/design/backup.md. */
-import { ignore, sleep } from '../../../client/abort.js';
-import type { ClientClock } from '../../../client/system-ports.js';
-import { BackupReader, readStoredFile } from '../archive/backup-reader.js';
-import { type DataFile, KeyError, MANIFEST_FILE } from '../archive/manifest.js';
-import { BackupError, folderOf, readAhead, type Storage, StorageError, type Target } from '../archive/target.js';
-import { type Base, type Chain, type Entry, missingFile, readCatalog } from './catalog.js';
-import { OWNER_FILE } from './ownership.js';
-import { corruptionMarker, HOUR_MS, pointFolder, readPoint, type StoredPoint } from './point-file.js';
+import { ignore, sleep } from '../../../client/abort.ts';
+import type { ClientClock } from '../../../client/system-ports.ts';
+import { BackupReader, readStoredFile } from '../archive/backup-reader.ts';
+import { type DataFile, KeyError, MANIFEST_FILE } from '../archive/manifest.ts';
+import { BackupError, folderOf, readAhead, type Storage, StorageError, type Target } from '../archive/target.ts';
+import { type Base, type Chain, type Entry, missingFile, readCatalog } from './catalog.ts';
+import { OWNER_FILE } from './ownership.ts';
+import { corruptionMarker, HOUR_MS, pointFolder, readPoint, type StoredPoint } from './point-file.ts';
 
 /** What a slow check reads per interval, unless it would then take longer than `MAX_SLOW_CHECK_MS`. */
 const SLOW_PACE = { files: 20, bytes: 1024 * 1024 };

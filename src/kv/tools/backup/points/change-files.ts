@@ -1,22 +1,22 @@
 /** Finds the newest record of each key in the data files of restore points. Rejects with `BackupError`. */
-import { crc32c } from '../../../../crc.js';
-import { DecodeError } from '../../../../raft/byte-reader.js';
-import { isReserved } from '../../../api/data/reserved-keys.js';
-import { decodeStoredItem, splitRecords } from '../../../api/format/backup-page.js';
+import { crc32c } from 'node:zlib';
+import { DecodeError } from '../../../../raft/byte-reader.ts';
+import { isReserved } from '../../../api/data/reserved-keys.ts';
+import { decodeStoredItem, splitRecords } from '../../../api/format/backup-page.ts';
 import {
   decodePageRecord,
   kindOfPageRecord,
   nameOfPageRecord,
   PageKind,
   revisionOfPageRecord,
-} from '../../../api/format/page-codec.js';
-import { fileError, type ProgressListener, readStoredFile, unpackDataFile } from '../archive/backup-reader.js';
-import { Cipher } from '../archive/cipher.js';
-import { type DataFile, isDamage } from '../archive/manifest.js';
-import { isInRange, type NameRange } from '../archive/name-range.js';
-import { BackupError, folderOf, readAhead, type Target } from '../archive/target.js';
-import { baseHint, type Entry, timeText } from './catalog.js';
-import { type Point, pointFolder } from './point-file.js';
+} from '../../../api/format/page-codec.ts';
+import { fileError, type ProgressListener, readStoredFile, unpackDataFile } from '../archive/backup-reader.ts';
+import { Cipher } from '../archive/cipher.ts';
+import { type DataFile, isDamage } from '../archive/manifest.ts';
+import { isInRange, type NameRange } from '../archive/name-range.ts';
+import { BackupError, folderOf, readAhead, type Target } from '../archive/target.ts';
+import { baseHint, type Entry, timeText } from './catalog.ts';
+import { type Point, pointFolder } from './point-file.ts';
 
 /** The memory for the keys that have changed. If there are more, the files are read once for each part of the keys. */
 export const INDEX_BYTES = 96 * 1024 * 1024;

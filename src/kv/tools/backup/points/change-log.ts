@@ -1,18 +1,18 @@
 /** Reads from restore points when keys changed. See "The log" in docs/design/backup.md. */
-import type { KvRecord } from '../../../api/data/keys.js';
-import { decodeStoredItem, shiftExpiry } from '../../../api/format/backup-page.js';
-import { kindOfPageRecord, nameOfPageRecord, PageKind, revisionOfPageRecord } from '../../../api/format/page-codec.js';
-import { decodeRecord } from '../../../api/format/record-codec.js';
-import type { ProgressListener } from '../archive/backup-reader.js';
-import { isDamage } from '../archive/manifest.js';
-import { type NameRange, namesOf } from '../archive/name-range.js';
-import { readAhead } from '../archive/target.js';
-import { type Entry, timeText } from './catalog.js';
-import { ChangeFiles, KEY_OVERHEAD_BYTES } from './change-files.js';
-import { parseName, type StoredPoint } from './point-file.js';
-import { PointReader } from './point-reader.js';
-import { Restorability } from './restorability.js';
-import type { RestorePoints } from './restore-points.js';
+import type { KvRecord } from '../../../api/data/keys.ts';
+import { decodeStoredItem, shiftExpiry } from '../../../api/format/backup-page.ts';
+import { kindOfPageRecord, nameOfPageRecord, PageKind, revisionOfPageRecord } from '../../../api/format/page-codec.ts';
+import { decodeRecord } from '../../../api/format/record-codec.ts';
+import type { ProgressListener } from '../archive/backup-reader.ts';
+import { isDamage } from '../archive/manifest.ts';
+import { type NameRange, namesOf } from '../archive/name-range.ts';
+import { readAhead } from '../archive/target.ts';
+import { type Entry, timeText } from './catalog.ts';
+import { ChangeFiles, KEY_OVERHEAD_BYTES } from './change-files.ts';
+import { parseName, type StoredPoint } from './point-file.ts';
+import { PointReader } from './point-reader.ts';
+import { Restorability } from './restorability.ts';
+import type { RestorePoints } from './restore-points.ts';
 
 const SAMPLE_KEYS = 5;
 /** For each point that is read ahead. Larger files are fetched when their turn comes. */

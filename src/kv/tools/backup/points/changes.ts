@@ -1,14 +1,14 @@
 /** Reads what has changed between two cuts. See "Restore points" in docs/design/backup.md. */
-import { containsSlot } from '../../../../shardctrl/model/slot-ranges.js';
-import { slotOfKey } from '../../../../shardctrl/model/slots.js';
-import { LOOKUP_KEYS } from '../../../api/admin/backup.js';
-import { hasPrefix } from '../../../api/data/key-range.js';
-import { joinRecords, splitRecords } from '../../../api/format/backup-page.js';
-import { keyOfPageRecord, nameOfPageRecord, revisionOfPageRecord } from '../../../api/format/page-codec.js';
-import { decodeFrame } from '../../../api/format/page-frame.js';
-import type { BackupCut } from '../../../api/index.js';
-import { type Part, type PinnedCut, savedShard } from '../create-backup.js';
-import type { Point } from './point-file.js';
+import { containsSlot } from '../../../../shardctrl/model/slot-ranges.ts';
+import { slotOfKey } from '../../../../shardctrl/model/slots.ts';
+import { LOOKUP_KEYS } from '../../../api/admin/backup.ts';
+import { hasPrefix } from '../../../api/data/key-range.ts';
+import { joinRecords, splitRecords } from '../../../api/format/backup-page.ts';
+import { keyOfPageRecord, nameOfPageRecord, revisionOfPageRecord } from '../../../api/format/page-codec.ts';
+import { decodeFrame } from '../../../api/format/page-frame.ts';
+import type { BackupCut } from '../../../api/index.ts';
+import { type Part, type PinnedCut, savedShard } from '../create-backup.ts';
+import type { Point } from './point-file.ts';
 
 /** A point takes several requests per shard, and a mirror sends them over a long distance. */
 const CONCURRENT_SHARDS = 16;

@@ -4,21 +4,21 @@
  * See "Restore points" in docs/design/backup.md.
  */
 
-import { NEWEST_LEVEL } from '../../../../shardctrl/model/feature-level.js';
-import { overdueAfterMs } from '../../../api/admin/backup.js';
-import type { BackupCut } from '../../../api/index.js';
-import { childController, ignore, sleep } from '../../../client/abort.js';
-import { QuorateError } from '../../../client/errors.js';
-import { BackupWriter, type WriterOptions } from '../archive/backup-writer.js';
-import { sha256 } from '../archive/cipher.js';
-import { KeyError, MANIFEST_FILE, type Manifest } from '../archive/manifest.js';
-import { BackupError, CredentialsError, folderOf, type Storage, StorageError } from '../archive/target.js';
-import { readSettings } from '../cluster-settings.js';
-import { type CreateOptions, PinnedCut, sumOf } from '../create-backup.js';
-import { type Catalog, type Chain, readCatalog } from './catalog.js';
-import { type Corruption, checkEndedChain, markCorruption } from './chain-check.js';
-import { changedRecords, interleave, positionsAfter, shardGoneBack } from './changes.js';
-import { type ChainLimits, type ChainSize, OpenChain, sizeOf } from './open-chain.js';
+import { NEWEST_LEVEL } from '../../../../shardctrl/model/feature-level.ts';
+import { overdueAfterMs } from '../../../api/admin/backup.ts';
+import type { BackupCut } from '../../../api/index.ts';
+import { childController, ignore, sleep } from '../../../client/abort.ts';
+import { QuorateError } from '../../../client/errors.ts';
+import { BackupWriter, type WriterOptions } from '../archive/backup-writer.ts';
+import { sha256 } from '../archive/cipher.ts';
+import { KeyError, MANIFEST_FILE, type Manifest } from '../archive/manifest.ts';
+import { BackupError, CredentialsError, folderOf, type Storage, StorageError } from '../archive/target.ts';
+import { readSettings } from '../cluster-settings.ts';
+import { type CreateOptions, PinnedCut, sumOf } from '../create-backup.ts';
+import { type Catalog, type Chain, readCatalog } from './catalog.ts';
+import { type Corruption, checkEndedChain, markCorruption } from './chain-check.ts';
+import { changedRecords, interleave, positionsAfter, shardGoneBack } from './changes.ts';
+import { type ChainLimits, type ChainSize, OpenChain, sizeOf } from './open-chain.ts';
 import {
   encodeOwner,
   isSameOwner,
@@ -29,7 +29,7 @@ import {
   readOwnerFile,
   readOwnership,
   whyNotOwner,
-} from './ownership.js';
+} from './ownership.ts';
 import {
   baseFolder,
   corruptionMarker,
@@ -39,9 +39,9 @@ import {
   pointFolder,
   readPoint,
   type StoredPoint,
-} from './point-file.js';
-import { prune } from './prune.js';
-import { CONTROLLER_TIMEOUT_MS, StatusReporter } from './status-reporter.js';
+} from './point-file.ts';
+import { prune } from './prune.ts';
+import { CONTROLLER_TIMEOUT_MS, StatusReporter } from './status-reporter.ts';
 
 const MAX_RETRY_MS = 5_000;
 const MAX_BASE_RETRY_MS = 600_000;

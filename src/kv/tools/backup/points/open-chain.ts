@@ -1,9 +1,9 @@
 /** The chain that the next restore point extends. Tracks its size, and checks its files until it ends. */
-import { childController, ignore, sleep } from '../../../client/abort.js';
-import { sumOf } from '../create-backup.js';
-import type { Chain } from './catalog.js';
-import { type CheckOptions, type Corruption, checkChain } from './chain-check.js';
-import { HOUR_MS, type StoredPoint } from './point-file.js';
+import { childController, ignore, sleep } from '../../../client/abort.ts';
+import { sumOf } from '../create-backup.ts';
+import type { Chain } from './catalog.ts';
+import { type CheckOptions, type Corruption, checkChain } from './chain-check.ts';
+import { HOUR_MS, type StoredPoint } from './point-file.ts';
 
 /** A chain ends after this many points, or once they take more space than both its base and `bytes`. */
 const CHAIN_LIMITS = { points: 8_640, bytes: 64 * 1024 * 1024 };

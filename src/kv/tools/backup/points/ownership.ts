@@ -1,12 +1,12 @@
 /** Decides which cluster may write restore points to a target. See "Ownership" in docs/design/backup.md. */
-import type { Infer } from '../../../api/admin/schemas.js';
-import { QuorateError } from '../../../client/errors.js';
-import { decodeContents, decodeEnvelope, encodeContents, isDamage, KeyError, parse } from '../archive/manifest.js';
-import { BackupError, readAhead, StorageError, type Target } from '../archive/target.js';
-import type { PinnedCut } from '../create-backup.js';
-import type { Catalog, Chain } from './catalog.js';
-import { shardGoneBack } from './changes.js';
-import { pointSchema, readPoint, type StoredPoint } from './point-file.js';
+import type { Infer } from '../../../api/admin/schemas.ts';
+import { QuorateError } from '../../../client/errors.ts';
+import { decodeContents, decodeEnvelope, encodeContents, isDamage, KeyError, parse } from '../archive/manifest.ts';
+import { BackupError, readAhead, StorageError, type Target } from '../archive/target.ts';
+import type { PinnedCut } from '../create-backup.ts';
+import type { Catalog, Chain } from './catalog.ts';
+import { shardGoneBack } from './changes.ts';
+import { pointSchema, readPoint, type StoredPoint } from './point-file.ts';
 
 export const OWNER_FILE = 'quorate-owner.json';
 

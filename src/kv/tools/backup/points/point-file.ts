@@ -5,11 +5,11 @@
  *   path := "points/" hour "/" created "-" order "-" id "-" (previous_id | "none") "-" data_files ["-late"] ".json"
  */
 import * as z from 'zod';
-import { backupReceipt } from '../../../api/admin/backup.js';
-import { MAX_REVISION } from '../../../api/admin/restore.js';
-import { accessSnapshot } from '../../../api/admin/roles-and-tokens.js';
-import { boundedArray, type Infer, shardId } from '../../../api/admin/schemas.js';
-import { Cipher, sha256 } from '../archive/cipher.js';
+import { backupReceipt } from '../../../api/admin/backup.ts';
+import { MAX_REVISION } from '../../../api/admin/restore.ts';
+import { accessSnapshot } from '../../../api/admin/roles-and-tokens.ts';
+import { boundedArray, type Infer, shardId } from '../../../api/admin/schemas.ts';
+import { Cipher, sha256 } from '../archive/cipher.ts';
 import {
   accessFault,
   decodeContents,
@@ -18,8 +18,8 @@ import {
   fileSchema,
   manifestSchema,
   parse,
-} from '../archive/manifest.js';
-import { BackupError, type Target } from '../archive/target.js';
+} from '../archive/manifest.ts';
+import { BackupError, type Target } from '../archive/target.ts';
 
 export const HOUR_MS = 3_600_000;
 const NAME =

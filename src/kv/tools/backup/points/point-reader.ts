@@ -1,14 +1,14 @@
 /** Reads the state at a restore point: its base, overlaid with the changes since. Rejects with `BackupError`. */
-import { decodeStoredItem, shiftExpiry } from '../../../api/format/backup-page.js';
-import { kindOfPageRecord, PageKind } from '../../../api/format/page-codec.js';
-import { BackupReader, largerValue, type ProgressListener, type Restorable } from '../archive/backup-reader.js';
-import { LeasedRecords } from '../archive/leased-records.js';
-import { isDamage, KeyError, MANIFEST_FILE } from '../archive/manifest.js';
-import { ALL_NAMES, type NameRange, USERS_KEYS } from '../archive/name-range.js';
-import { BackupError, folderOf, readAhead, type Target } from '../archive/target.js';
-import type { Entry } from './catalog.js';
-import { ChangeFiles, INDEX_BYTES, inPoint } from './change-files.js';
-import { readPoint, type StoredPoint } from './point-file.js';
+import { decodeStoredItem, shiftExpiry } from '../../../api/format/backup-page.ts';
+import { kindOfPageRecord, PageKind } from '../../../api/format/page-codec.ts';
+import { BackupReader, largerValue, type ProgressListener, type Restorable } from '../archive/backup-reader.ts';
+import { LeasedRecords } from '../archive/leased-records.ts';
+import { isDamage, KeyError, MANIFEST_FILE } from '../archive/manifest.ts';
+import { ALL_NAMES, type NameRange, USERS_KEYS } from '../archive/name-range.ts';
+import { BackupError, folderOf, readAhead, type Target } from '../archive/target.ts';
+import type { Entry } from './catalog.ts';
+import { ChangeFiles, INDEX_BYTES, inPoint } from './change-files.ts';
+import { readPoint, type StoredPoint } from './point-file.ts';
 
 export class PointReader implements Restorable {
   manifest: Restorable['manifest'];

@@ -1,9 +1,9 @@
 /** Deletes the restore points and bases that are no longer needed. Files with other names are never touched. */
-import { MANIFEST_FILE } from '../archive/manifest.js';
-import type { Storage } from '../archive/target.js';
-import { type Catalog, type Chain, listPointFolders, numberInPath } from './catalog.js';
-import { isSameOwner, readLastPoints } from './ownership.js';
-import { baseFolder, HOUR_MS, MARKER_SUFFIX, parseName, pointFolder, type StoredPoint } from './point-file.js';
+import { MANIFEST_FILE } from '../archive/manifest.ts';
+import type { Storage } from '../archive/target.ts';
+import { type Catalog, type Chain, listPointFolders, numberInPath } from './catalog.ts';
+import { isSameOwner, readLastPoints } from './ownership.ts';
+import { baseFolder, HOUR_MS, MARKER_SUFFIX, parseName, pointFolder, type StoredPoint } from './point-file.ts';
 
 const DATA_FILE = /^([0-9a-f]{16})-(?:s\d+|changes|leases)-\d{6,}\.gz(?:\.enc)?$/;
 /** What a killed writer leaves of a file in a directory. */

@@ -2,12 +2,12 @@
  * Finds out whether restore points can be restored, from the checksums of all files that they need. It reads a base or
  * an earlier point only once, and only when a point that depends on it is queried.
  */
-import { readStoredFile } from '../archive/backup-reader.js';
-import { isDamage } from '../archive/manifest.js';
-import { folderOf, readAhead, type Storage } from '../archive/target.js';
-import { type Entry, missingFile } from './catalog.js';
-import { checkBase } from './chain-check.js';
-import { corruptionMarker, type Point, pointFolder, readPoint, type StoredPoint } from './point-file.js';
+import { readStoredFile } from '../archive/backup-reader.ts';
+import { isDamage } from '../archive/manifest.ts';
+import { folderOf, readAhead, type Storage } from '../archive/target.ts';
+import { type Entry, missingFile } from './catalog.ts';
+import { checkBase } from './chain-check.ts';
+import { corruptionMarker, type Point, pointFolder, readPoint, type StoredPoint } from './point-file.ts';
 
 /** What is known about one point. */
 interface Findings {

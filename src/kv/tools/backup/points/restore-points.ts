@@ -1,8 +1,8 @@
 /** Chooses and verifies the restore points of a target. Every method rejects with `BackupError`. */
-import { overdueAfterMs } from '../../../api/admin/backup.js';
-import type { ProgressListener } from '../archive/backup-reader.js';
-import { isDamage } from '../archive/manifest.js';
-import { BackupError, type Storage } from '../archive/target.js';
+import { overdueAfterMs } from '../../../api/admin/backup.ts';
+import type { ProgressListener } from '../archive/backup-reader.ts';
+import { isDamage } from '../archive/manifest.ts';
+import { BackupError, type Storage } from '../archive/target.ts';
 import {
   type Catalog,
   type Chain,
@@ -12,10 +12,10 @@ import {
   type Span,
   spansOf,
   timeText,
-} from './catalog.js';
-import { readLastPoints, readOwnerFile } from './ownership.js';
-import { baseFolder, parseName, pointFolder, readPoint, type StoredPoint } from './point-file.js';
-import { PointReader } from './point-reader.js';
+} from './catalog.ts';
+import { readLastPoints, readOwnerFile } from './ownership.ts';
+import { baseFolder, parseName, pointFolder, readPoint, type StoredPoint } from './point-file.ts';
+import { PointReader } from './point-reader.ts';
 
 export class RestorePoints {
   readonly catalog: Catalog;

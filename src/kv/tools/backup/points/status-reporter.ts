@@ -1,6 +1,6 @@
 /** Tells the cluster which restore point is the newest that can be restored, for its status and metrics. */
-import type { QuorateClient } from '../../../client/index.js';
-import type { StoredPoint } from './point-file.js';
+import type { QuorateClient } from '../../../client/index.ts';
+import type { StoredPoint } from './point-file.ts';
 
 /** Points continue while the controller has no majority, so its requests must not hold them up for long. */
 export const CONTROLLER_TIMEOUT_MS = 2_000;

@@ -1,11 +1,11 @@
 /** Makes a cluster the owner of a target whose owner has stopped writing. */
-import { sleep } from '../../../client/abort.js';
-import { BackupError } from '../archive/target.js';
-import { PinnedCut } from '../create-backup.js';
-import { listPointFolders, readCatalog, timeText } from './catalog.js';
-import type { FollowOptions } from './continuous-backup.js';
-import { encodeOwner, OWNER_FILE, readOwnerFile, readOwnership, whyNotOwner } from './ownership.js';
-import { pointFolder, type StoredPoint } from './point-file.js';
+import { sleep } from '../../../client/abort.ts';
+import { BackupError } from '../archive/target.ts';
+import { PinnedCut } from '../create-backup.ts';
+import { listPointFolders, readCatalog, timeText } from './catalog.ts';
+import type { FollowOptions } from './continuous-backup.ts';
+import { encodeOwner, OWNER_FILE, readOwnerFile, readOwnership, whyNotOwner } from './ownership.ts';
+import { pointFolder, type StoredPoint } from './point-file.ts';
 
 /** The target is watched for two of the owner's intervals and this long, which outlasts an election. */
 const SLACK_MS = 5_000;

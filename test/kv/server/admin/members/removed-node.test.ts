@@ -1,9 +1,9 @@
 /** Tests the middleware that rejects admin calls on a removed node. */
 import { expect, it } from 'vitest';
-import { ADMIN_ROUTE_NAMES } from '../../../../../src/kv/api/admin/routes.js';
-import { fail } from '../../../../../src/kv/api/result.js';
-import { rejectWhenRemoved } from '../../../../../src/kv/server/admin/members/removed-node.js';
-import { FakeAdmin, FakeKv } from '../../http/fake-services.js';
+import { ADMIN_ROUTE_NAMES } from '../../../../../src/kv/api/admin/routes.ts';
+import { fail } from '../../../../../src/kv/api/result.ts';
+import { rejectWhenRemoved } from '../../../../../src/kv/server/admin/members/removed-node.ts';
+import { FakeAdmin, FakeKv } from '../../http/fake-services.ts';
 
 it('passes every route through until the node is removed, then rejects it', async () => {
   const fake = new FakeAdmin();

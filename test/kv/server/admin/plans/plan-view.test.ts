@@ -1,8 +1,8 @@
 /** The progress that the API reports for a plan. */
 import { expect, it } from 'vitest';
-import { planView } from '../../../../../src/kv/server/admin/plans/plan-view.js';
-import { countSlots, eachSlot, NEWEST_LEVEL, slotsOf } from '../../../../../src/shardctrl/index.js';
-import { MemoryController, nodesOf, receiptOf } from '../../../../shardctrl/support/memory-controller.js';
+import { planView } from '../../../../../src/kv/server/admin/plans/plan-view.ts';
+import { countSlots, eachSlot, NEWEST_LEVEL, slotsOf } from '../../../../../src/shardctrl/index.ts';
+import { MemoryController, nodesOf, receiptOf } from '../../../../shardctrl/support/memory-controller.ts';
 
 /** Starts a move of slots 0-99 and publishes those up to `lastSlot`. */
 async function published(lastSlot: number) {

@@ -1,15 +1,15 @@
 /** Tests the controller traffic caused by `GET /v1/cluster`, which clients call every few seconds. */
 
 import { expect, it } from 'vitest';
-import { ControllerClient, type ControllerClientOptions } from '../../../../../src/kv/cluster/map/controller-client.js';
-import { serveController } from '../../../../../src/kv/cluster/map/controller-service.js';
-import type { Handler } from '../../../../../src/kv/cluster/rpc/rpc.js';
-import { Method } from '../../../../../src/kv/cluster/rpc/typed-rpc.js';
-import type { AdminContext } from '../../../../../src/kv/server/admin/admin-context.js';
-import { ClusterReporter } from '../../../../../src/kv/server/admin/status/cluster-reporter.js';
-import { MemoryController } from '../../../../shardctrl/support/memory-controller.js';
-import { SimClock, SimScheduler } from '../../../../support/clock.js';
-import { stubRpc } from '../../../cluster/rpc/stub-rpc.js';
+import { ControllerClient, type ControllerClientOptions } from '../../../../../src/kv/cluster/map/controller-client.ts';
+import { serveController } from '../../../../../src/kv/cluster/map/controller-service.ts';
+import type { Handler } from '../../../../../src/kv/cluster/rpc/rpc.ts';
+import { Method } from '../../../../../src/kv/cluster/rpc/typed-rpc.ts';
+import type { AdminContext } from '../../../../../src/kv/server/admin/admin-context.ts';
+import { ClusterReporter } from '../../../../../src/kv/server/admin/status/cluster-reporter.ts';
+import { MemoryController } from '../../../../shardctrl/support/memory-controller.ts';
+import { SimClock, SimScheduler } from '../../../../support/clock.ts';
+import { stubRpc } from '../../../cluster/rpc/stub-rpc.ts';
 
 /** Returns the bytes that the controller's leader n1 sends to n2 for one report. */
 async function bytesFor(controller: MemoryController): Promise<number> {

@@ -1,6 +1,6 @@
 /** Tests the probes, unknown paths and methods, reserved routes and CORS. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { ApiFixture } from '../api-fixture.js';
+import { ApiFixture } from '../api-fixture.ts';
 
 let api: ApiFixture;
 beforeEach(async () => {

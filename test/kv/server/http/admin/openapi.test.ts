@@ -1,8 +1,8 @@
 /** Tests the generated OpenAPI document. */
 import { expect, it } from 'vitest';
-import { ADMIN_ROUTES } from '../../../../../src/kv/api/admin/routes.js';
-import { ERRORS } from '../../../../../src/kv/api/errors.js';
-import { openApiDocument } from '../../../../../src/kv/server/http/admin/openapi.js';
+import { ADMIN_ROUTES } from '../../../../../src/kv/api/admin/routes.ts';
+import { ERRORS } from '../../../../../src/kv/api/errors.ts';
+import { openApiDocument } from '../../../../../src/kv/server/http/admin/openapi.ts';
 
 const text = JSON.stringify(openApiDocument());
 const { paths, components } = JSON.parse(text);

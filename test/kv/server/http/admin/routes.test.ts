@@ -1,8 +1,8 @@
 /** Tests routing, validation and statuses of the admin routes against a fake service. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { fail, ok } from '../../../../../src/kv/api/result.js';
-import { ApiFixture } from '../api-fixture.js';
-import { RESPONSE } from '../fake-services.js';
+import { fail, ok } from '../../../../../src/kv/api/result.ts';
+import { ApiFixture } from '../api-fixture.ts';
+import { RESPONSE } from '../fake-services.ts';
 
 let api: ApiFixture;
 beforeEach(async () => {

@@ -1,9 +1,9 @@
 /** Parsing and rendering of batches, increments, touches and prefix deletes. */
 import { createHash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { opResultSchema } from '../../../../../src/kv/api/data/ops.js';
-import type { ErrorCode, KvOutcome } from '../../../../../src/kv/api/index.js';
-import { ApiFixture } from '../api-fixture.js';
+import { opResultSchema } from '../../../../../src/kv/api/data/ops.ts';
+import type { ErrorCode, KvOutcome } from '../../../../../src/kv/api/index.ts';
+import { ApiFixture } from '../api-fixture.ts';
 
 let api: ApiFixture;
 beforeEach(async () => {

@@ -1,11 +1,11 @@
 /** Tests how keys of arbitrary bytes are decoded from the request target. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { encodeBytes } from '../../../../../src/kv/client/key-path.js';
-import { decodePercent } from '../../../../../src/kv/server/http/server/percent.js';
-import { handleApi } from '../../../../support/http-exchange.js';
-import { ApiFixture } from '../api-fixture.js';
-import { FakeKv } from '../fake-services.js';
+import { encodeBytes } from '../../../../../src/kv/client/key-path.ts';
+import { decodePercent } from '../../../../../src/kv/server/http/server/percent.ts';
+import { handleApi } from '../../../../support/http-exchange.ts';
+import { ApiFixture } from '../api-fixture.ts';
+import { FakeKv } from '../fake-services.ts';
 
 let api: ApiFixture;
 beforeAll(async () => {
@@ -126,8 +126,8 @@ describe('paths are taken literally', () => {
 describe('properties', () => {
   const key = fc.uint8Array({ minLength: 1, maxLength: 1_024 });
 
-  it('percent-encoding round-trips any key', () => {
-    fc.assert(
+  it('percent-encoding round-trips any key', async () => {
+    await fc.assert(
       fc.property(key, (bytes) => {
         const text = encodeBytes(bytes);
         expect(decodePercent(text, 0, text.length, false)).toEqual(Buffer.from(bytes));
@@ -140,7 +140,7 @@ describe('properties', () => {
   it('any key reaches the service unchanged, in either encoding', async () => {
     const kv = new FakeKv();
     await fc.assert(
-      fc.asyncProperty(key, async (bytes) => {
+      fc.property(key, async (bytes) => {
         const base64url = Buffer.from(bytes).toString('base64url');
         const padded = base64url.padEnd(Math.ceil(base64url.length / 4) * 4, '=');
         for (const path of [encodeBytes(bytes), `${base64url}?enc=b64url`, `${padded}?enc=b64url`]) {
@@ -160,16 +160,11 @@ describe('properties', () => {
     );
     const root = fc.constantFrom('/', '/v1/kv', '/v1/kv/', '/v1/kv?', '/v1/cluster/locate?key=', '/v1/admin/reshard/');
     await fc.assert(
-      fc.asyncProperty(
-        fc.constantFrom('GET', 'DELETE', 'POST'),
-        root,
-        fc.array(piece),
-        async (method, start, pieces) => {
-          const reply = await api.raw(method, start + pieces.join(''));
-          expect(reply.status >= 200 && reply.status < 500).toBe(true);
-          if (reply.status >= 400) expect(reply.head).toContain('Content-Type: application/problem+json');
-        },
-      ),
+      fc.property(fc.constantFrom('GET', 'DELETE', 'POST'), root, fc.array(piece), async (method, start, pieces) => {
+        const reply = await api.raw(method, start + pieces.join(''));
+        expect(reply.status >= 200 && reply.status < 500).toBe(true);
+        if (reply.status >= 400) expect(reply.head).toContain('Content-Type: application/problem+json');
+      }),
       { seed: 3, numRuns: 400 },
     );
   });

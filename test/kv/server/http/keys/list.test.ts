@@ -1,10 +1,10 @@
 /** Tests `GET /v1/kv`: items, bounds, cursors and parameters. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { ListedItem } from '../../../../../src/kv/api/index.js';
-import { encodeBytes } from '../../../../../src/kv/client/key-path.js';
-import { handleApi } from '../../../../support/http-exchange.js';
-import { FakeKv } from '../fake-services.js';
+import type { ListedItem } from '../../../../../src/kv/api/index.ts';
+import { encodeBytes } from '../../../../../src/kv/client/key-path.ts';
+import { handleApi } from '../../../../support/http-exchange.ts';
+import { FakeKv } from '../fake-services.ts';
 
 interface Page {
   items: Record<string, unknown>[];
@@ -116,7 +116,7 @@ describe('bounds', () => {
       .uint8Array({ minLength: 1, maxLength: 4, max: 255 })
       .map((a) => a.map((b) => (b > 128 ? 255 : b % 3)));
     await fc.assert(
-      fc.asyncProperty(fc.uniqueArray(bytes, { selector: (b) => b.join() }), bytes, async (keys, prefix) => {
+      fc.property(fc.uniqueArray(bytes, { selector: (b) => b.join() }), bytes, async (keys, prefix) => {
         const kv = new FakeKv();
         for (const key of keys) await put(kv, key, 'v');
         const { body } = await call(kv, `keys_only&limit=1000&prefix=${encodeBytes(prefix)}`);

@@ -1,8 +1,8 @@
 /** Tests `/v1/kv/{key}` against docs/api.md: methods, conditions, idempotency keys and errors. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { ERRORS } from '../../../../../src/kv/api/errors.js';
-import type { ApiError, ErrorCode, KvRequest } from '../../../../../src/kv/api/index.js';
-import { ApiFixture } from '../api-fixture.js';
+import { ERRORS } from '../../../../../src/kv/api/errors.ts';
+import type { ApiError, ErrorCode, KvRequest } from '../../../../../src/kv/api/index.ts';
+import { ApiFixture } from '../api-fixture.ts';
 
 let api: ApiFixture;
 beforeEach(async () => {

@@ -1,9 +1,9 @@
 /** Tests that the memory used by a body does not depend on how the client chunks it. */
 
 import { afterEach, expect, it } from 'vitest';
-import { until } from '../../../../../src/kv/chaos/support/until.js';
-import { collectGarbage } from '../../../../support/collect-garbage.js';
-import { ApiFixture } from '../api-fixture.js';
+import { until } from '../../../../../src/kv/chaos/support/until.ts';
+import { collectGarbage } from '../../../../support/collect-garbage.ts';
+import { ApiFixture } from '../api-fixture.ts';
 
 const BURST = 16_384;
 const BURSTS = 16;

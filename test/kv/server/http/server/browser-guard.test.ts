@@ -1,6 +1,6 @@
 /** Tests the checks of Host, Origin and fetch metadata on the real server. */
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { ApiFixture } from '../api-fixture.js';
+import { ApiFixture } from '../api-fixture.ts';
 
 const APP = 'https://app.example';
 const api = new ApiFixture({ cors: { origins: [APP] }, hosts: ['KV.example'] });

@@ -1,7 +1,7 @@
 /** Tests which connections and requests an overloaded server gives up. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { eventually } from '../../../../support/eventually.js';
-import { ApiFixture, authByToken, parseRaw, type RawSocket } from '../api-fixture.js';
+import { eventually } from '../../../../support/eventually.ts';
+import { ApiFixture, authByToken, parseRaw, type RawSocket } from '../api-fixture.ts';
 
 const GET = 'GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n';
 let api: ApiFixture;

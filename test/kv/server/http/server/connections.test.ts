@@ -2,9 +2,9 @@
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
-import type { KvService } from '../../../../../src/kv/api/index.js';
-import { eventually } from '../../../../support/eventually.js';
-import { ApiFixture, parseRaw, type RawSocket, VALUE_BYTES } from '../api-fixture.js';
+import type { KvService } from '../../../../../src/kv/api/index.ts';
+import { eventually } from '../../../../support/eventually.ts';
+import { ApiFixture, parseRaw, type RawSocket, VALUE_BYTES } from '../api-fixture.ts';
 
 let api: ApiFixture;
 afterEach(() => api.stop());

@@ -2,10 +2,10 @@
 
 import { once } from 'node:events';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import type { RequestContext } from '../../../../../src/kv/api/index.js';
-import { fail, ok } from '../../../../../src/kv/api/result.js';
-import { HALF_CLOSE_GRACE_MS } from '../../../../../src/kv/server/http/server/connection.js';
-import { ApiFixture } from '../api-fixture.js';
+import type { RequestContext } from '../../../../../src/kv/api/index.ts';
+import { fail, ok } from '../../../../../src/kv/api/result.ts';
+import { HALF_CLOSE_GRACE_MS } from '../../../../../src/kv/server/http/server/connection.ts';
+import { ApiFixture } from '../api-fixture.ts';
 
 let api: ApiFixture;
 beforeEach(async () => {

@@ -1,8 +1,8 @@
 /** JSON bodies that are chosen to cost as much as possible to parse and validate. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { exceededJsonLimit } from '../../../../../src/kv/api/limits/json-shape.js';
-import { SeededRandom } from '../../../../../src/seeded-random.js';
-import { ApiFixture } from '../api-fixture.js';
+import { exceededJsonLimit } from '../../../../../src/kv/api/limits/json-shape.ts';
+import { SeededRandom } from '../../../../../src/seeded-random.ts';
+import { ApiFixture } from '../api-fixture.ts';
 
 let api: ApiFixture;
 beforeEach(async () => {

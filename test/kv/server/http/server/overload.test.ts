@@ -1,9 +1,9 @@
 /** Tests how requests use the byte budget and the limits of roles. The budget's own rules are in admission/. */
 import { ServerResponse } from 'node:http';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { STALLED_MS } from '../../../../../src/kv/server/admission/byte-pool.js';
-import { eventually } from '../../../../support/eventually.js';
-import { ApiFixture, authByToken, parseRaw, type RawSocket, VALUE_BYTES } from '../api-fixture.js';
+import { STALLED_MS } from '../../../../../src/kv/server/admission/byte-pool.ts';
+import { eventually } from '../../../../support/eventually.ts';
+import { ApiFixture, authByToken, parseRaw, type RawSocket, VALUE_BYTES } from '../api-fixture.ts';
 
 const MIB = 1_048_576;
 const VALUE = Buffer.alloc(VALUE_BYTES, 'v');

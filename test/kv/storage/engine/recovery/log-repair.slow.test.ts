@@ -3,8 +3,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { repairLevelLogs } from '../../../../../src/kv/storage/engine/recovery/log-repair.js';
-import { readManifest } from '../../../../../src/kv/storage/engine/recovery/manifest.js';
+import { repairLevelLogs } from '../../../../../src/kv/storage/engine/recovery/log-repair.ts';
+import { readManifest } from '../../../../../src/kv/storage/engine/recovery/manifest.ts';
 import {
   batchOf,
   EngineSandbox,
@@ -17,7 +17,7 @@ import {
   withFlippedBit,
   withoutFile,
   writeImage,
-} from '../level-image.js';
+} from '../level-image.ts';
 
 /** How many batches end at or before this offset. */
 const wholeBefore = (ends: readonly number[], offset: number): number => ends.filter((end) => end <= offset).length;

@@ -2,10 +2,10 @@
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { readManifest } from '../../../../../src/kv/storage/engine/recovery/manifest.js';
-import { rewriteLargeManifest } from '../../../../../src/kv/storage/engine/recovery/manifest-rewrite.js';
-import { maskedCrc } from '../../../../../src/kv/storage/engine/recovery/record-format.js';
-import { batchesIn, batchOf, EngineSandbox, manifestOf, readImage, tablesOf } from '../level-image.js';
+import { readManifest } from '../../../../../src/kv/storage/engine/recovery/manifest.ts';
+import { rewriteLargeManifest } from '../../../../../src/kv/storage/engine/recovery/manifest-rewrite.ts';
+import { maskedCrc } from '../../../../../src/kv/storage/engine/recovery/record-format.ts';
+import { batchesIn, batchOf, EngineSandbox, manifestOf, readImage, tablesOf } from '../level-image.ts';
 
 /** Stands in for the 2 GiB limit of `readFile`. */
 const MAX_WHOLE_BYTES = 16 * 1024 * 1024;
@@ -15,7 +15,7 @@ afterAll(() => vi.resetModules());
 
 vi.mock('node:fs/promises', async (original) => {
   const real = await original<typeof import('node:fs/promises')>();
-  const refusing = async (path: string, options?: BufferEncoding): Promise<unknown> => {
+  const refusing = async (path: string, options: BufferEncoding): Promise<unknown> => {
     if (statSync(path).size >= MAX_WHOLE_BYTES) {
       throw Object.assign(new RangeError('File size is too large'), { code: 'ERR_FS_FILE_TOO_LARGE' });
     }

@@ -1,7 +1,7 @@
 /** Tests the Snappy decoder. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { decodeSnappy } from '../../../../../src/kv/storage/engine/recovery/snappy-decoder.js';
+import { decodeSnappy } from '../../../../../src/kv/storage/engine/recovery/snappy-decoder.ts';
 
 const text = (s: string): number[] => [...Buffer.from(s)];
 
@@ -20,7 +20,7 @@ describe('Snappy decoder', () => {
     expect(decodeSnappy(Buffer.of(5, ...abc, ((2 - 1) << 2) | 3, 2, 0, 0, 0)).toString()).toBe('abcbc');
   });
 
-  it('throws only RangeError on invalid input', () => {
+  it('throws only RangeError on invalid input', async () => {
     for (const bad of [
       [],
       [3],
@@ -31,7 +31,7 @@ describe('Snappy decoder', () => {
     ]) {
       expect(() => decodeSnappy(Buffer.from(bad))).toThrow(RangeError);
     }
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
         try {
           decodeSnappy(Buffer.from(bytes));

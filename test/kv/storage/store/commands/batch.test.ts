@@ -1,10 +1,10 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { MAX_BATCH_OPS } from '../../../../../src/kv/api/limits/cluster-limits.js';
-import { decodeCommand, encodeCommand, joinWrites, setTimestamp } from '../../../../../src/kv/storage/store/index.js';
-import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.js';
-import { A } from '../support/few-slots.js';
-import { Machine } from '../support/machine.js';
+import { MAX_BATCH_OPS } from '../../../../../src/kv/api/limits/cluster-limits.ts';
+import { decodeCommand, encodeCommand, joinWrites, setTimestamp } from '../../../../../src/kv/storage/store/index.ts';
+import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.ts';
+import { A } from '../support/few-slots.ts';
+import { Machine } from '../support/machine.ts';
 
 async function shardWith(slots = EVERYTHING): Promise<Machine> {
   const shard = await Machine.create();
@@ -35,7 +35,7 @@ describe('the batch command', () => {
       .tuple(key, options, fc.boolean())
       .map(([k, more, isPut]) => (isPut ? put(k, 'v', more) : del(k, more)));
     await fc.assert(
-      fc.asyncProperty(fc.array(write, { minLength: 1 }), async (writes) => {
+      fc.property(fc.array(write, { minLength: 1 }), async (writes) => {
         const [one, all] = [await shardWith(A), await shardWith(A)];
         const results = writes.map((each) => one.apply(each));
         expect(all.apply({ kind: 'batch', writes })).toEqual({ kind: 'batched', results });

@@ -1,14 +1,14 @@
 /** Tests key expiry and the leader's scan for due keys. */
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import type { Condition } from '../../../../../src/kv/api/data/keys.js';
-import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.js';
-import { keyExpiryKey, Table, timeOfExpiry } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import { type KvResult, RETRY_PERIOD_MS } from '../../../../../src/kv/storage/store/index.js';
-import { type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/commands.js';
-import { A } from '../support/few-slots.js';
-import { Machine } from '../support/machine.js';
-import { freeze } from '../support/moves.js';
+import type { Condition } from '../../../../../src/kv/api/data/keys.ts';
+import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.ts';
+import { keyExpiryKey, Table, timeOfExpiry } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import { type KvResult, RETRY_PERIOD_MS } from '../../../../../src/kv/storage/store/index.ts';
+import { type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.ts';
+import { del, EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/commands.ts';
+import { A } from '../support/few-slots.ts';
+import { Machine } from '../support/machine.ts';
+import { freeze } from '../support/moves.ts';
 
 let shard: Machine;
 

@@ -1,8 +1,8 @@
 /** The protection of held locks where the state machine alone decides it. */
 import { assert, expect, it } from 'vitest';
-import { LEVEL_3, LEVEL_4 } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, part } from '../support/commands.js';
-import { Machine } from '../support/machine.js';
+import { LEVEL_3, LEVEL_4 } from '../../../../../src/shardctrl/index.ts';
+import { del, EVERYTHING, part } from '../support/commands.ts';
+import { Machine } from '../support/machine.ts';
 
 const LEASE = 'a'.repeat(32);
 

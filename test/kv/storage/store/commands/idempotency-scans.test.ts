@@ -1,14 +1,14 @@
 /** Tests the rebuild of the idempotency filter, and the sweep for expired records. */
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.js';
-import { IDEMPOTENCY_SWEEP_MS } from '../../../../../src/kv/storage/store/commands/idempotency-scans.js';
-import { idempotencyRowKeyOf, Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import { RETRY_PERIOD_MS } from '../../../../../src/kv/storage/store/index.js';
-import type { ThrottledJob } from '../../../../../src/raft/index.js';
-import { EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/commands.js';
-import { A } from '../support/few-slots.js';
-import { Machine } from '../support/machine.js';
-import { moveSlots } from '../support/moves.js';
+import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.ts';
+import { IDEMPOTENCY_SWEEP_MS } from '../../../../../src/kv/storage/store/commands/idempotency-scans.ts';
+import { idempotencyRowKeyOf, Table } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import { RETRY_PERIOD_MS } from '../../../../../src/kv/storage/store/index.ts';
+import type { ThrottledJob } from '../../../../../src/raft/index.ts';
+import { EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/commands.ts';
+import { A } from '../support/few-slots.ts';
+import { Machine } from '../support/machine.ts';
+import { moveSlots } from '../support/moves.ts';
 
 let shard: Machine;
 

@@ -1,9 +1,9 @@
 /** The `incr` and `touch` commands. */
 import { beforeEach, expect, it } from 'vitest';
-import { decodeCommand, encodeCommand, levelOf } from '../../../../../src/kv/storage/store/index.js';
-import { LEVEL_4, LEVEL_5 } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.js';
-import { Machine } from '../support/machine.js';
+import { decodeCommand, encodeCommand, levelOf } from '../../../../../src/kv/storage/store/index.ts';
+import { LEVEL_4, LEVEL_5 } from '../../../../../src/shardctrl/index.ts';
+import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.ts';
+import { Machine } from '../support/machine.ts';
 
 const MAX = 2n ** 63n - 1n;
 const incr = (by: bigint, ttlMs = 0) => ({ ...del('k'), kind: 'incr', by, ttlMs }) as const;

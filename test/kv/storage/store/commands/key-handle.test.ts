@@ -1,13 +1,13 @@
 /** Tests the key access that commands use and the change events it emits. */
 import { beforeEach, describe, expect, it } from 'vitest';
-import { KeyHandle } from '../../../../../src/kv/storage/store/commands/key-handle.js';
-import { decodeEvents } from '../../../../../src/kv/storage/store/index.js';
-import { StoreState } from '../../../../../src/kv/storage/store/state/store-state.js';
-import { del, idempotencyOf, put } from '../support/commands.js';
-import { A } from '../support/few-slots.js';
-import { Machine } from '../support/machine.js';
-import { MemoryRows } from '../support/memory-rows.js';
-import { moveSlots } from '../support/moves.js';
+import { KeyHandle } from '../../../../../src/kv/storage/store/commands/key-handle.ts';
+import { decodeEvents } from '../../../../../src/kv/storage/store/index.ts';
+import { StoreState } from '../../../../../src/kv/storage/store/state/store-state.ts';
+import { del, idempotencyOf, put } from '../support/commands.ts';
+import { A } from '../support/few-slots.ts';
+import { Machine } from '../support/machine.ts';
+import { MemoryRows } from '../support/memory-rows.ts';
+import { moveSlots } from '../support/moves.ts';
 
 const slot = A[0]![0];
 const key = Buffer.from('a');

@@ -1,13 +1,13 @@
 /** Tests one shard's list pages. */
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.js';
-import { Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import type { ListPage, ListRequest } from '../../../../../src/kv/storage/store/index.js';
-import { slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, put } from '../support/commands.js';
-import { corruptRow } from '../support/few-slots.js';
-import { Machine } from '../support/machine.js';
-import { exportAll, freeze, importPages, install } from '../support/moves.js';
+import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.ts';
+import { Table } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import type { ListPage, ListRequest } from '../../../../../src/kv/storage/store/index.ts';
+import { slotOfKey } from '../../../../../src/shardctrl/index.ts';
+import { del, EVERYTHING, put } from '../support/commands.ts';
+import { corruptRow } from '../support/few-slots.ts';
+import { Machine } from '../support/machine.ts';
+import { exportAll, freeze, importPages, install } from '../support/moves.ts';
 
 let shard: Machine;
 

@@ -1,9 +1,9 @@
 /** The `splice` command. */
 import { beforeEach, expect, it } from 'vitest';
-import { decodeCommand, encodeCommand } from '../../../../../src/kv/storage/store/index.js';
-import { LEVEL_5 } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, put } from '../support/commands.js';
-import { Machine } from '../support/machine.js';
+import { decodeCommand, encodeCommand } from '../../../../../src/kv/storage/store/index.ts';
+import { LEVEL_5 } from '../../../../../src/shardctrl/index.ts';
+import { del, EVERYTHING, put } from '../support/commands.ts';
+import { Machine } from '../support/machine.ts';
 
 const splice = (headBytes: number, middle: string, tailBytes: number) =>
   ({ ...del('k'), kind: 'splice', headBytes, tailBytes, middle: Buffer.from(middle) }) as const;

@@ -1,9 +1,9 @@
 /** Tests put and delete with conditions and idempotency keys. */
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { Condition } from '../../../../../src/kv/api/data/keys.js';
-import type { KvResult } from '../../../../../src/kv/storage/store/index.js';
-import { del, EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/commands.js';
-import { Machine } from '../support/machine.js';
+import type { Condition } from '../../../../../src/kv/api/data/keys.ts';
+import type { KvResult } from '../../../../../src/kv/storage/store/index.ts';
+import { del, EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/commands.ts';
+import { Machine } from '../support/machine.ts';
 
 let shard: Machine;
 

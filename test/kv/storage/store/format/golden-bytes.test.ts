@@ -3,16 +3,16 @@
  * expectations must never change.
  */
 import { describe, expect, it } from 'vitest';
-import { contentTypeCode, contentTypeOfCode } from '../../../../../src/kv/api/format/content-type.js';
-import { encodeIdempotency, idempotencyId } from '../../../../../src/kv/api/format/idempotency-codec.js';
+import { contentTypeCode, contentTypeOfCode } from '../../../../../src/kv/api/format/content-type.ts';
+import { encodeIdempotency, idempotencyId } from '../../../../../src/kv/api/format/idempotency-codec.ts';
 import {
   decodePageRecord,
   encodePageRecord,
   encodeRemoval,
   PageKind,
-} from '../../../../../src/kv/api/format/page-codec.js';
-import { encodeRecord } from '../../../../../src/kv/api/format/record-codec.js';
-import { decodeKeyWrite, hasTtl } from '../../../../../src/kv/storage/store/command-codec.js';
+} from '../../../../../src/kv/api/format/page-codec.ts';
+import { encodeRecord } from '../../../../../src/kv/api/format/record-codec.ts';
+import { decodeKeyWrite, hasTtl } from '../../../../../src/kv/storage/store/command-codec.ts';
 import {
   decodeCommand,
   decodeLookup,
@@ -21,9 +21,9 @@ import {
   encodeLookup,
   encodeResult,
   type KvCommand,
-} from '../../../../../src/kv/storage/store/index.js';
-import { slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { del, idempotencyOf, put } from '../support/commands.js';
+} from '../../../../../src/kv/storage/store/index.ts';
+import { slotOfKey } from '../../../../../src/shardctrl/index.ts';
+import { del, idempotencyOf, put } from '../support/commands.ts';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const text = (string: string): string => hex(Buffer.from(string));

@@ -1,8 +1,8 @@
 import { deflateRawSync } from 'node:zlib';
 import { expect, it } from 'vitest';
-import { ByteWriter } from '../../../../../src/kv/api/format/byte-writer.js';
-import { readRecords } from '../../../../../src/kv/storage/store/format/record-list.js';
-import { ByteReader, DecodeError } from '../../../../../src/raft/byte-reader.js';
+import { ByteWriter } from '../../../../../src/kv/api/format/byte-writer.ts';
+import { readRecords } from '../../../../../src/kv/storage/store/format/record-list.ts';
+import { ByteReader, DecodeError } from '../../../../../src/raft/byte-reader.ts';
 
 const listOf = (bytes: number) => new ByteWriter().u32(1).bytes32(Buffer.alloc(bytes));
 const read = (deflated: Buffer) =>

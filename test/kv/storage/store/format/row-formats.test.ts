@@ -1,6 +1,6 @@
 /** Pins the on-disk encodings of row keys, records and idempotency records. */
-import { crc32c } from '@node-rs/crc32';
-import fc from 'fast-check';
+import { crc32c } from 'node:zlib';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   encodeIdempotency,
@@ -13,7 +13,7 @@ import {
   parseIdempotencyId,
   recordedResult,
   sameFingerprint,
-} from '../../../../../src/kv/api/format/idempotency-codec.js';
+} from '../../../../../src/kv/api/format/idempotency-codec.ts';
 import {
   contentFault,
   decodeRecord,
@@ -24,7 +24,7 @@ import {
   revisionOf,
   slotOf,
   versionOf,
-} from '../../../../../src/kv/api/format/record-codec.js';
+} from '../../../../../src/kv/api/format/record-codec.ts';
 import {
   controlKey,
   decodeKeyExpiry,
@@ -46,7 +46,7 @@ import {
   tableStart,
   timeOfExpiry,
   totalsKey,
-} from '../../../../../src/kv/storage/store/format/key-layout.js';
+} from '../../../../../src/kv/storage/store/format/key-layout.ts';
 
 const bytesOf = (...parts: readonly string[]): string => parts.join('');
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
@@ -109,10 +109,10 @@ describe('row keys', () => {
     for (const length of [0, 9, 11]) expect(decodeKeyExpiry(Buffer.alloc(length))).toBeNull();
   });
 
-  it('sort by expiry time', () => {
+  it('sort by expiry time', async () => {
     const times = fc.tuple(fc.nat(2 ** 40), fc.nat(2 ** 40));
     const sign = (n: number): number => Math.sign(n);
-    fc.assert(
+    await fc.assert(
       fc.property(times, ([a, b]) => {
         expect(sign(Buffer.compare(keyExpiryKey(a * 8), keyExpiryKey(b * 8)))).toBe(sign(a - b));
       }),

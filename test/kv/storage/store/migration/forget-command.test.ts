@@ -1,13 +1,13 @@
 /** Tests which dirty keys and tombstones are kept and deleted. */
 import { describe, expect, it } from 'vitest';
-import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.js';
-import { Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import type { KvCommand } from '../../../../../src/kv/storage/store/index.js';
-import { tableRows } from '../../../../../src/kv/storage/store/state/slot-table.js';
-import { del, idempotencyOf, put } from '../support/commands.js';
-import { A, B, BOTH, corruptRow, shardAfter, times } from '../support/few-slots.js';
-import { Machine } from '../support/machine.js';
-import { exportSince, freeze, importPages } from '../support/moves.js';
+import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.ts';
+import { Table } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import type { KvCommand } from '../../../../../src/kv/storage/store/index.ts';
+import { tableRows } from '../../../../../src/kv/storage/store/state/slot-table.ts';
+import { del, idempotencyOf, put } from '../support/commands.ts';
+import { A, B, BOTH, corruptRow, shardAfter, times } from '../support/few-slots.ts';
+import { Machine } from '../support/machine.ts';
+import { exportSince, freeze, importPages } from '../support/moves.ts';
 
 const BEGIN: KvCommand = { kind: 'begin_export', move: 7, slots: BOTH };
 const UNDO: KvCommand = { kind: 'unfreeze', move: 7, slots: BOTH };

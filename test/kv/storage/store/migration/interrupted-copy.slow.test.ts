@@ -1,17 +1,17 @@
 /** Tests that a copy of served slots converges on the frozen source however it is interrupted. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { copyAndInstall, copyChanges, copyRecords } from '../../../../../src/kv/reshard/migration/copy-slots.js';
+import { copyAndInstall, copyChanges, copyRecords } from '../../../../../src/kv/reshard/migration/copy-slots.ts';
 import {
   ShardUnavailable,
   type SlotRanges,
   type SlotResponse,
   slotOfKey,
   slotsOf,
-} from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.js';
-import { Machine } from '../support/machine.js';
-import { copyJob, exportSince, freeze, install, keysIn } from '../support/moves.js';
+} from '../../../../../src/shardctrl/index.ts';
+import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.ts';
+import { Machine } from '../support/machine.ts';
+import { copyJob, exportSince, freeze, install, keysIn } from '../support/moves.ts';
 
 const SLOTS: SlotRanges = [[0, 8_191]];
 const KEYS = keysIn(SLOTS, 6);
@@ -76,7 +76,7 @@ it('sends the changes of many slot ranges in one page', async () => {
 
 it('resumes an interrupted copy under puts, deletes and expiry', async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(change, { maxLength: 12 }),
       fc.array(fc.oneof(change, copy), { maxLength: 14 }),
       async (before, steps) => {

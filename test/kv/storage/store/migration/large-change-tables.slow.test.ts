@@ -1,13 +1,13 @@
 /** Tests that very many dirty keys and tombstones are read and deleted in batches. */
 import { describe, expect, it } from 'vitest';
-import { Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import type { KvCommand } from '../../../../../src/kv/storage/store/index.js';
-import { ChangeTable } from '../../../../../src/kv/storage/store/state/change-table.js';
-import type { StateEngine } from '../../../../../src/raft/index.js';
-import { type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.js';
-import { Machine } from '../support/machine.js';
-import { exportAll, exportSince, freeze, importPages, install } from '../support/moves.js';
+import { Table } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import type { KvCommand } from '../../../../../src/kv/storage/store/index.ts';
+import { ChangeTable } from '../../../../../src/kv/storage/store/state/change-table.ts';
+import type { StateEngine } from '../../../../../src/raft/index.ts';
+import { type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.ts';
+import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.ts';
+import { Machine } from '../support/machine.ts';
+import { exportAll, exportSince, freeze, importPages, install } from '../support/moves.ts';
 
 const SLOT = slotOfKey(Buffer.from('{a}'));
 const SLOTS: SlotRanges = [[SLOT, SLOT]];

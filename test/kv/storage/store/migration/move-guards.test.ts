@@ -3,12 +3,12 @@
  * newer move.
  */
 import { describe, expect, it } from 'vitest';
-import type { KvCommand } from '../../../../../src/kv/storage/store/index.js';
-import type { SlotRanges } from '../../../../../src/shardctrl/index.js';
-import { put } from '../support/commands.js';
-import { A, shardAfter } from '../support/few-slots.js';
-import { Machine } from '../support/machine.js';
-import { exportAll, HANDOFF, keysIn, moveSlots } from '../support/moves.js';
+import type { KvCommand } from '../../../../../src/kv/storage/store/index.ts';
+import type { SlotRanges } from '../../../../../src/shardctrl/index.ts';
+import { put } from '../support/commands.ts';
+import { A, shardAfter } from '../support/few-slots.ts';
+import { Machine } from '../support/machine.ts';
+import { exportAll, HANDOFF, keysIn, moveSlots } from '../support/moves.ts';
 
 const SLOTS: SlotRanges = [
   [0, 80],

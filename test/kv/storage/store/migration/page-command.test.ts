@@ -1,12 +1,12 @@
 /** Tests what the source puts in a page and how the destination merges it. */
 import { describe, expect, it, vi } from 'vitest';
-import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.js';
-import { Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import { encodeCommand, type KvCommand } from '../../../../../src/kv/storage/store/index.js';
-import { del, idempotencyOf, put, SWEPT_MS } from '../support/commands.js';
-import { A, B, BOTH, corruptRow, shardAfter, times } from '../support/few-slots.js';
-import { Machine } from '../support/machine.js';
-import { exportSince, freeze, importPages, install } from '../support/moves.js';
+import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.ts';
+import { Table } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import { encodeCommand, type KvCommand } from '../../../../../src/kv/storage/store/index.ts';
+import { del, idempotencyOf, put, SWEPT_MS } from '../support/commands.ts';
+import { A, B, BOTH, corruptRow, shardAfter, times } from '../support/few-slots.ts';
+import { Machine } from '../support/machine.ts';
+import { exportSince, freeze, importPages, install } from '../support/moves.ts';
 
 const BEGIN: KvCommand = { kind: 'begin_export', move: 7, slots: BOTH };
 const idempotentPut = (key: string): KvCommand => put(key, 'v', { idempotency: idempotencyOf('t', 1) });

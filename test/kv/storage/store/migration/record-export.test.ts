@@ -1,8 +1,8 @@
 import { describe, expect, it, vi } from 'vitest';
-import type { SlotRanges } from '../../../../../src/shardctrl/index.js';
-import { EVERYTHING, idempotencyOf, put } from '../support/commands.js';
-import { Machine } from '../support/machine.js';
-import { exportSince, importPages } from '../support/moves.js';
+import type { SlotRanges } from '../../../../../src/shardctrl/index.ts';
+import { EVERYTHING, idempotencyOf, put } from '../support/commands.ts';
+import { Machine } from '../support/machine.ts';
+import { exportSince, importPages } from '../support/moves.ts';
 
 const MOST: SlotRanges = [
   [0, 5_000],

@@ -1,9 +1,9 @@
 /** The guards of the restore commands against concurrent writes and late duplicates. */
 import { expect, it } from 'vitest';
-import type { KvCommand } from '../../../../../src/kv/storage/store/index.js';
-import { keyRecord } from '../../../tools/backup/sample-backup.js';
-import { del, EVERYTHING, idempotencyOf, part, put } from '../support/commands.js';
-import { Machine } from '../support/machine.js';
+import type { KvCommand } from '../../../../../src/kv/storage/store/index.ts';
+import { keyRecord } from '../../../tools/backup/sample-backup.ts';
+import { del, EVERYTHING, idempotencyOf, part, put } from '../support/commands.ts';
+import { Machine } from '../support/machine.ts';
 
 const STEP = { move: 5, slots: EVERYTHING };
 const INIT: KvCommand = { kind: 'init', slots: EVERYTHING };

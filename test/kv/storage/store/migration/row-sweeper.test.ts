@@ -1,14 +1,14 @@
 /** Tests that unowned rows are invisible, and that deleting them is safe at any time and across restarts. */
 import { describe, expect, it, vi } from 'vitest';
-import { slotIndexKey, slotOfRow, Table, tableStart } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import type { KvCommand } from '../../../../../src/kv/storage/store/index.js';
-import { tableRows } from '../../../../../src/kv/storage/store/state/slot-table.js';
-import { containsSlot, type SlotRanges } from '../../../../../src/shardctrl/index.js';
-import { scanReport } from '../support/checkpoints.js';
-import { del, idempotencyOf, put } from '../support/commands.js';
-import { A, B, BOTH, shardAfter, times } from '../support/few-slots.js';
-import { Machine } from '../support/machine.js';
-import { moveSlots } from '../support/moves.js';
+import { slotIndexKey, slotOfRow, Table, tableStart } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import type { KvCommand } from '../../../../../src/kv/storage/store/index.ts';
+import { tableRows } from '../../../../../src/kv/storage/store/state/slot-table.ts';
+import { containsSlot, type SlotRanges } from '../../../../../src/shardctrl/index.ts';
+import { scanReport } from '../support/checkpoints.ts';
+import { del, idempotencyOf, put } from '../support/commands.ts';
+import { A, B, BOTH, shardAfter, times } from '../support/few-slots.ts';
+import { Machine } from '../support/machine.ts';
+import { moveSlots } from '../support/moves.ts';
 
 const ROWS_PER_PUT = 4;
 

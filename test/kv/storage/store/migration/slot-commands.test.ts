@@ -1,13 +1,13 @@
 /** Tests complete and aborted moves between two state machines. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
-import type { PageRecord } from '../../../../../src/kv/api/format/page-codec.js';
-import type { KvResult } from '../../../../../src/kv/storage/store/index.js';
-import { SlotControl } from '../../../../../src/kv/storage/store/state/slot-control.js';
-import { type SlotRanges, SlotState, slotOfKey, slotsOf } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/commands.js';
-import { Machine } from '../support/machine.js';
-import { exportAll, exportSince, freeze, importPages, install, keysIn, moveSlots } from '../support/moves.js';
+import type { PageRecord } from '../../../../../src/kv/api/format/page-codec.ts';
+import type { KvResult } from '../../../../../src/kv/storage/store/index.ts';
+import { SlotControl } from '../../../../../src/kv/storage/store/state/slot-control.ts';
+import { type SlotRanges, SlotState, slotOfKey, slotsOf } from '../../../../../src/shardctrl/index.ts';
+import { del, EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/commands.ts';
+import { Machine } from '../support/machine.ts';
+import { exportAll, exportSince, freeze, importPages, install, keysIn, moveSlots } from '../support/moves.ts';
 
 const SLOTS: SlotRanges = [
   [0, 4_000],
@@ -314,7 +314,7 @@ describe('pages', () => {
     const { digest } = from.machine.slotTotals(SLOTS);
     const all: PageRecord[] = [...stale, ...now];
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.shuffledSubarray(all, { minLength: 0 }),
         fc.shuffledSubarray(all, { minLength: all.length }),
         fc.integer({ min: 1, max: 9 }),

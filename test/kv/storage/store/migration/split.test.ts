@@ -1,10 +1,10 @@
 /** The `begin_export` of a split, and the state that the new shard derives from its checkpoint. */
 import { assert, beforeEach, expect, it, vi } from 'vitest';
-import { decodeEvents, type KvCommand } from '../../../../../src/kv/storage/store/index.js';
-import { SlotState, slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, idempotencyOf, part, put } from '../support/commands.js';
-import { Machine } from '../support/machine.js';
-import { MemoryRows } from '../support/memory-rows.js';
+import { decodeEvents, type KvCommand } from '../../../../../src/kv/storage/store/index.ts';
+import { SlotState, slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.ts';
+import { del, EVERYTHING, idempotencyOf, part, put } from '../support/commands.ts';
+import { Machine } from '../support/machine.ts';
+import { MemoryRows } from '../support/memory-rows.ts';
 
 const slotOf = (tag: string) => slotsOf([slotOfKey(Buffer.from(tag))]);
 

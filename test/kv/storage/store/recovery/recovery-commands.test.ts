@@ -1,9 +1,9 @@
 /** The recovery commands against late steps of moves, transactions and earlier recoveries. */
 import { expect, it } from 'vitest';
-import type { KvCommand } from '../../../../../src/kv/storage/store/index.js';
-import { del, EVERYTHING, part, put } from '../support/commands.js';
-import { Machine } from '../support/machine.js';
-import { HANDOFF } from '../support/moves.js';
+import type { KvCommand } from '../../../../../src/kv/storage/store/index.ts';
+import { del, EVERYTHING, part, put } from '../support/commands.ts';
+import { Machine } from '../support/machine.ts';
+import { HANDOFF } from '../support/moves.ts';
 
 const STEP = { move: 5, slots: EVERYTHING };
 const INIT: KvCommand = { kind: 'init', slots: EVERYTHING };

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import type { LogPosition } from '../../../../../src/shardctrl/index.js';
-import { ZERO_DIGEST } from '../../../../../src/shardctrl/model/plan.js';
-import { Machine } from '../support/machine.js';
+import type { LogPosition } from '../../../../../src/shardctrl/index.ts';
+import { ZERO_DIGEST } from '../../../../../src/shardctrl/model/plan.ts';
+import { Machine } from '../support/machine.ts';
 
 async function receive(shard: Machine, move: number, freeze: LogPosition, ...inherited: LogPosition[]): Promise<void> {
   const step = { move, slots: [[move, move]] } as const;

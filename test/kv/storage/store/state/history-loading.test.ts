@@ -1,7 +1,7 @@
 /** Tests that searches of the history finish although they start over after each load, while it keeps growing. */
 import { expect, it } from 'vitest';
-import { History } from '../../../../../src/kv/storage/store/state/history.js';
-import { MemoryRows } from '../support/memory-rows.js';
+import { History } from '../../../../../src/kv/storage/store/state/history.ts';
+import { MemoryRows } from '../support/memory-rows.ts';
 
 it.each<[string, (history: History, endOffset: number) => unknown]>([
   ['a read', (history) => history.read(15_000, 1)],

@@ -1,10 +1,10 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.js';
-import { decodeEvents } from '../../../../../src/kv/storage/store/index.js';
-import { rowFault } from '../../../../../src/kv/storage/store/row-faults.js';
-import { History } from '../../../../../src/kv/storage/store/state/history.js';
-import { MemoryRows } from '../support/memory-rows.js';
+import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.ts';
+import { decodeEvents } from '../../../../../src/kv/storage/store/index.ts';
+import { rowFault } from '../../../../../src/kv/storage/store/row-faults.ts';
+import { History } from '../../../../../src/kv/storage/store/state/history.ts';
+import { MemoryRows } from '../support/memory-rows.ts';
 
 const key = Buffer.from('k');
 
@@ -38,9 +38,9 @@ describe('History', () => {
 
   it('returns the events after any index above the floor, whatever the rounds, trims and restarts', {
     tags: 'slow',
-  }, () => {
+  }, async () => {
     const entry = fc.record({ events: fc.nat(2), step: fc.constantFrom('none', 'round', 'round', 'restart', 'trim') });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(entry, { size: 'medium' }), (entries) => {
         const rows = new MemoryRows();
         let history = opened(rows);

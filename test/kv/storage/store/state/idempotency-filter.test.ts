@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { IdempotencyFilter } from '../../../../../src/kv/storage/store/state/idempotency-filter.js';
+import { IdempotencyFilter } from '../../../../../src/kv/storage/store/state/idempotency-filter.ts';
 
 const MINUTE_MS = 60_000;
 const KEY = Buffer.from('counter');

@@ -1,16 +1,16 @@
 /** Tests the slot control, receipt and meta rows, and their helpers. */
-import { crc32c } from '@node-rs/crc32';
-import fc from 'fast-check';
+import { crc32c } from 'node:zlib';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { crc32cOf } from '../../../../../src/crc.js';
-import { receiptKey } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import { DueHint } from '../../../../../src/kv/storage/store/state/due-hint.js';
-import { decodeReceipt, Receipts } from '../../../../../src/kv/storage/store/state/receipts.js';
-import { BLOCK_SLOTS, SlotControl, servedInBlock } from '../../../../../src/kv/storage/store/state/slot-control.js';
-import { slotsWhere } from '../../../../../src/kv/storage/store/state/slot-sets.js';
-import { decodeMeta } from '../../../../../src/kv/storage/store/state/store-state.js';
-import type { StateRows } from '../../../../../src/raft/index.js';
-import { MoveOutcome, SLOT_COUNT, SlotState, slotsOf } from '../../../../../src/shardctrl/index.js';
+import { crc32cOf } from '../../../../../src/crc.ts';
+import { receiptKey } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import { DueHint } from '../../../../../src/kv/storage/store/state/due-hint.ts';
+import { decodeReceipt, Receipts } from '../../../../../src/kv/storage/store/state/receipts.ts';
+import { BLOCK_SLOTS, SlotControl, servedInBlock } from '../../../../../src/kv/storage/store/state/slot-control.ts';
+import { slotsWhere } from '../../../../../src/kv/storage/store/state/slot-sets.ts';
+import { decodeMeta } from '../../../../../src/kv/storage/store/state/store-state.ts';
+import type { StateRows } from '../../../../../src/raft/index.ts';
+import { MoveOutcome, SLOT_COUNT, SlotState, slotsOf } from '../../../../../src/shardctrl/index.ts';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 /** Doubles, little-endian. */
@@ -221,8 +221,8 @@ describe('the meta row', () => {
 describe('slotsWhere', () => {
   const isOdd = (state: number): boolean => state % 2 === 1;
 
-  it('merges adjacent matching states into one range', () => {
-    fc.assert(
+  it('merges adjacent matching states into one range', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.nat(5), { maxLength: 30, size: 'max' }), fc.boolean(), (some, atTheEnd) => {
         const from = atTheEnd ? SLOT_COUNT - some.length : 0;
         const states = new Uint8Array(SLOT_COUNT);

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { RecentChanges } from '../../../../../src/kv/storage/store/state/recent-changes.js';
+import { RecentChanges } from '../../../../../src/kv/storage/store/state/recent-changes.ts';
 
 it('reports a change or that it has forgotten it, however many others follow', () => {
   const recent = new RecentChanges();

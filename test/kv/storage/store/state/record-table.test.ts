@@ -1,9 +1,9 @@
 /** Tests the values of index rows. */
 import { expect, it } from 'vitest';
-import { Table, tableStart } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import { scanReport } from '../support/checkpoints.js';
-import { idempotencyOf, put } from '../support/commands.js';
-import { shardAfter } from '../support/few-slots.js';
+import { Table, tableStart } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import { scanReport } from '../support/checkpoints.ts';
+import { idempotencyOf, put } from '../support/commands.ts';
+import { shardAfter } from '../support/few-slots.ts';
 
 it('writes no empty value, for which the LevelDB binding would leak memory', async () => {
   const shard = await shardAfter(put('{a}', '', { idempotency: idempotencyOf('t', 1), ttlMs: 60_000 }));

@@ -1,12 +1,12 @@
 /** Tests the slot table's counters, leftovers and state hash. */
 import { describe, expect, it } from 'vitest';
-import { hashPair } from '../../../../../src/kv/api/format/digest.js';
-import { totalsOf } from '../../../../../src/kv/storage/store/format/slot-totals.js';
-import { FIELDS, SlotControl } from '../../../../../src/kv/storage/store/state/slot-control.js';
-import { type SlotStep, SlotTable } from '../../../../../src/kv/storage/store/state/slot-table.js';
-import type { StateEngine } from '../../../../../src/raft/index.js';
-import { MoveOutcome, SLOT_COUNT, SlotState } from '../../../../../src/shardctrl/index.js';
-import { MemoryRows } from '../support/memory-rows.js';
+import { hashPair } from '../../../../../src/kv/api/format/digest.ts';
+import { totalsOf } from '../../../../../src/kv/storage/store/format/slot-totals.ts';
+import { FIELDS, SlotControl } from '../../../../../src/kv/storage/store/state/slot-control.ts';
+import { type SlotStep, SlotTable } from '../../../../../src/kv/storage/store/state/slot-table.ts';
+import type { StateEngine } from '../../../../../src/raft/index.ts';
+import { MoveOutcome, SLOT_COUNT, SlotState } from '../../../../../src/shardctrl/index.ts';
+import { MemoryRows } from '../support/memory-rows.ts';
 
 /** Writes the table and loads it again. */
 async function reopened(table: SlotTable): Promise<SlotTable> {

@@ -1,11 +1,11 @@
 /** Tests that slot totals survive a reload from their blocks and journal. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import { TotalsTable, totalsFault } from '../../../../../src/kv/storage/store/state/totals-table.js';
-import type { EngineRow } from '../../../../../src/raft/index.js';
-import { SLOT_COUNT } from '../../../../../src/shardctrl/index.js';
-import { MemoryRows } from '../support/memory-rows.js';
+import { Table } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import { TotalsTable, totalsFault } from '../../../../../src/kv/storage/store/state/totals-table.ts';
+import type { EngineRow } from '../../../../../src/raft/index.ts';
+import { SLOT_COUNT } from '../../../../../src/shardctrl/index.ts';
+import { MemoryRows } from '../support/memory-rows.ts';
 
 class Rows extends MemoryRows {
   of(table: number): EngineRow[] {
@@ -35,10 +35,10 @@ function expectSame(read: TotalsTable, expected: TotalsTable): void {
 }
 
 describe('TotalsTable', () => {
-  it('round-trips through any sequence of rounds and restarts', { tags: 'slow' }, () => {
+  it('round-trips through any sequence of rounds and restarts', { tags: 'slow' }, async () => {
     const change = fc.tuple(fc.oneof(fc.nat(90), fc.nat(SLOT_COUNT - 1)), fc.nat(1_000));
     const round = fc.record({ changes: fc.array(change, { maxLength: 200, size: 'max' }), restart: fc.boolean() });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(round, { maxLength: 30, size: 'max' }), (rounds) => {
         const rows = new Rows();
         let totals = new TotalsTable();

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { lockKey } from '../../../../../src/kv/storage/store/index.js';
-import { TxnTable } from '../../../../../src/kv/storage/store/state/txn-table.js';
-import { MemoryRows } from '../support/memory-rows.js';
+import { lockKey } from '../../../../../src/kv/storage/store/index.ts';
+import { TxnTable } from '../../../../../src/kv/storage/store/state/txn-table.ts';
+import { MemoryRows } from '../support/memory-rows.ts';
 
 it('stops before it would take or release the lock of another transaction, or replace a decision', () => {
   const [table, rows] = [new TxnTable(), new MemoryRows()];

@@ -4,9 +4,9 @@ import type {
   CheckpointReport,
   CheckpointRequest,
   ScanPace,
-} from '../../../../../src/kv/storage/store/index.js';
-import { NO_SLOTS } from '../../../../../src/shardctrl/index.js';
-import type { Shard } from './moves.js';
+} from '../../../../../src/kv/storage/store/index.ts';
+import { NO_SLOTS } from '../../../../../src/shardctrl/index.ts';
+import type { Shard } from './moves.ts';
 
 export const UNTHROTTLED: ScanPace = { step: { rows: 256, bytes: 256 * 1024 }, afterPage: async () => true };
 export const CANCELLING: ScanPace = { ...UNTHROTTLED, afterPage: async () => false };

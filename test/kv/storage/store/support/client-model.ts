@@ -1,8 +1,8 @@
 /** A model of the key-value state that predicts and checks the result of each client request. */
 import { expect } from 'vitest';
-import type { Condition, PutCommand, WriteCommand } from '../../../../../src/kv/api/data/keys.js';
-import type { KvRecord, KvResult, KvStateMachine } from '../../../../../src/kv/storage/store/index.js';
-import { RETRY_PERIOD_MS } from '../../../../../src/kv/storage/store/index.js';
+import type { Condition, PutCommand, WriteCommand } from '../../../../../src/kv/api/data/keys.ts';
+import type { KvRecord, KvResult, KvStateMachine } from '../../../../../src/kv/storage/store/index.ts';
+import { RETRY_PERIOD_MS } from '../../../../../src/kv/storage/store/index.ts';
 
 interface RecordedResult {
   readonly fingerprint: Uint8Array;

@@ -4,12 +4,12 @@ import {
   type KvCommand,
   type KvResult,
   KvStateMachine,
-} from '../../../../../src/kv/storage/store/index.js';
-import { type EngineOp, type Entry, EntryKind, index, term } from '../../../../../src/raft/index.js';
-import { RowCache } from '../../../../../src/raft/runtime/apply/row-cache.js';
-import { RowReader } from '../../../../../src/raft/runtime/apply/row-reader.js';
-import { nameOf } from '../../../../../src/raft/sorted-rows.js';
-import type { Machine } from './machine.js';
+} from '../../../../../src/kv/storage/store/index.ts';
+import { type EngineOp, type Entry, EntryKind, index, term } from '../../../../../src/raft/index.ts';
+import { RowCache } from '../../../../../src/raft/runtime/apply/row-cache.ts';
+import { RowReader } from '../../../../../src/raft/runtime/apply/row-reader.ts';
+import { nameOf } from '../../../../../src/raft/sorted-rows.ts';
+import type { Machine } from './machine.ts';
 
 /** An endless series of loads would never yield to the timer that ends a hanging test. */
 const MAX_LOAD_STEPS = 100;

@@ -1,9 +1,9 @@
 /** Builds commands for tests. */
 
-import type { Condition, DeleteCommand, Idempotency, PutCommand } from '../../../../../src/kv/api/data/keys.js';
-import { IDEMPOTENCY_SWEEP_MS } from '../../../../../src/kv/storage/store/commands/idempotency-scans.js';
-import { RETRY_PERIOD_MS, type TxnPart } from '../../../../../src/kv/storage/store/index.js';
-import { ALL_SLOTS, type SlotRanges } from '../../../../../src/shardctrl/index.js';
+import type { Condition, DeleteCommand, Idempotency, PutCommand } from '../../../../../src/kv/api/data/keys.ts';
+import { IDEMPOTENCY_SWEEP_MS } from '../../../../../src/kv/storage/store/commands/idempotency-scans.ts';
+import { RETRY_PERIOD_MS, type TxnPart } from '../../../../../src/kv/storage/store/index.ts';
+import { ALL_SLOTS, type SlotRanges } from '../../../../../src/shardctrl/index.ts';
 
 export const EVERYTHING: SlotRanges = ALL_SLOTS;
 

@@ -1,8 +1,8 @@
 /** A shard that is cheap to create because it owns only the slots of `{a}` and `{b}`. */
-import type { KvCommand } from '../../../../../src/kv/storage/store/index.js';
-import { tableRows } from '../../../../../src/kv/storage/store/state/slot-table.js';
-import { type SlotRanges, slotOfKey, slotsOf } from '../../../../../src/shardctrl/index.js';
-import { Machine } from './machine.js';
+import type { KvCommand } from '../../../../../src/kv/storage/store/index.ts';
+import { tableRows } from '../../../../../src/kv/storage/store/state/slot-table.ts';
+import { type SlotRanges, slotOfKey, slotsOf } from '../../../../../src/shardctrl/index.ts';
+import { Machine } from './machine.ts';
 
 const slotsOfKeys = (...keys: readonly string[]): SlotRanges => slotsOf(keys.map((key) => slotOfKey(Buffer.from(key))));
 

@@ -1,14 +1,14 @@
 /** Drives one state machine on a simulated engine, with apply rounds controlled by the test. */
 
-import { Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
+import { Table } from '../../../../../src/kv/storage/store/format/key-layout.ts';
 import {
   decodeEvents,
   encodeCommand,
   type KvCommand,
   type KvResult,
   KvStateMachine,
-} from '../../../../../src/kv/storage/store/index.js';
-import { TotalsTable } from '../../../../../src/kv/storage/store/state/totals-table.js';
+} from '../../../../../src/kv/storage/store/index.ts';
+import { TotalsTable } from '../../../../../src/kv/storage/store/state/totals-table.ts';
 import {
   type EngineOp,
   type EngineRange,
@@ -19,10 +19,10 @@ import {
   type StateEngine,
   term,
   type ViewableRows,
-} from '../../../../../src/raft/index.js';
-import { snapshotWith } from '../../../../../src/raft/sorted-rows.js';
-import { SLOT_COUNT } from '../../../../../src/shardctrl/index.js';
-import { SimEngines } from '../../../../support/engine/sim-engine.js';
+} from '../../../../../src/raft/index.ts';
+import { snapshotWith } from '../../../../../src/raft/sorted-rows.ts';
+import { SLOT_COUNT } from '../../../../../src/shardctrl/index.ts';
+import { SimEngines } from '../../../../support/engine/sim-engine.ts';
 
 /** Buffers the rows of the current apply round, as the Raft runtime does. */
 class RoundRows implements ViewableRows {

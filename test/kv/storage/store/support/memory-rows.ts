@@ -1,5 +1,5 @@
 /** An in-memory row store. */
-import type { EngineRow, StateRows } from '../../../../../src/raft/index.js';
+import type { EngineRow, StateRows } from '../../../../../src/raft/index.ts';
 
 export class MemoryRows implements StateRows {
   readonly all = new Map<string, EngineRow>();

@@ -1,12 +1,12 @@
 /** Runs the steps of a move between two test shards. */
 
-import type { PageRecord } from '../../../../../src/kv/api/format/page-codec.js';
-import type { CopyJob } from '../../../../../src/kv/reshard/migration/copy-slots.js';
-import { PageStream } from '../../../../../src/kv/reshard/migration/page-stream.js';
-import type { KvResult, KvStateMachine } from '../../../../../src/kv/storage/store/index.js';
-import type { FreezeReceipt, MoveId, SlotRanges, SlotResponse } from '../../../../../src/shardctrl/index.js';
-import { containsSlot, slotOfKey } from '../../../../../src/shardctrl/index.js';
-import type { Machine } from './machine.js';
+import type { PageRecord } from '../../../../../src/kv/api/format/page-codec.ts';
+import type { CopyJob } from '../../../../../src/kv/reshard/migration/copy-slots.ts';
+import { PageStream } from '../../../../../src/kv/reshard/migration/page-stream.ts';
+import type { KvResult, KvStateMachine } from '../../../../../src/kv/storage/store/index.ts';
+import type { FreezeReceipt, MoveId, SlotRanges, SlotResponse } from '../../../../../src/shardctrl/index.ts';
+import { containsSlot, slotOfKey } from '../../../../../src/shardctrl/index.ts';
+import type { Machine } from './machine.ts';
 
 /** A single or replicated state machine. */
 export type Shard = Pick<Machine, 'machine' | 'run'>;

@@ -3,12 +3,12 @@
  * docs/design/migration.md).
  */
 import { expect } from 'vitest';
-import type { PageRecord } from '../../../../../src/kv/api/format/page-codec.js';
-import type { KvStateMachine } from '../../../../../src/kv/storage/store/index.js';
-import type { SeededRandom } from '../../../../../src/seeded-random.js';
-import type { FreezeReceipt, MoveId, SlotRanges } from '../../../../../src/shardctrl/index.js';
-import { exportSince, freeze, HANDOFF, importPages, install } from './moves.js';
-import type { ReplicatedShard } from './replicated-shard.js';
+import type { PageRecord } from '../../../../../src/kv/api/format/page-codec.ts';
+import type { KvStateMachine } from '../../../../../src/kv/storage/store/index.ts';
+import type { SeededRandom } from '../../../../../src/seeded-random.ts';
+import type { FreezeReceipt, MoveId, SlotRanges } from '../../../../../src/shardctrl/index.ts';
+import { exportSince, freeze, HANDOFF, importPages, install } from './moves.ts';
+import type { ReplicatedShard } from './replicated-shard.ts';
 
 /** The probability per step while the source serves the slots. */
 const ABORT_PROBABILITY = 0.02;

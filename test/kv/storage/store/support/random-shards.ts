@@ -3,13 +3,13 @@
  * clock skew. One slot is checked after every step.
  */
 import { expect } from 'vitest';
-import type { Condition, WriteCommand } from '../../../../../src/kv/api/data/keys.js';
-import { SeededRandom } from '../../../../../src/seeded-random.js';
-import { containsSlot, slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.js';
-import { ClientModel } from './client-model.js';
-import { del, EVERYTHING, idempotencyOf, put } from './commands.js';
-import { RandomMove } from './random-move.js';
-import { ReplicatedShard } from './replicated-shard.js';
+import type { Condition, WriteCommand } from '../../../../../src/kv/api/data/keys.ts';
+import { SeededRandom } from '../../../../../src/seeded-random.ts';
+import { containsSlot, slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.ts';
+import { ClientModel } from './client-model.ts';
+import { del, EVERYTHING, idempotencyOf, put } from './commands.ts';
+import { RandomMove } from './random-move.ts';
+import { ReplicatedShard } from './replicated-shard.ts';
 
 const bytes = (text: string): Buffer => Buffer.from(text, 'latin1');
 /** One slot each. */

@@ -7,11 +7,11 @@ import {
   type KvResult,
   type KvStateMachine,
   setTimestamp,
-} from '../../../../../src/kv/storage/store/index.js';
-import type { SeededRandom } from '../../../../../src/seeded-random.js';
-import type { SlotRanges } from '../../../../../src/shardctrl/index.js';
-import { scanReport } from './checkpoints.js';
-import { Machine } from './machine.js';
+} from '../../../../../src/kv/storage/store/index.ts';
+import type { SeededRandom } from '../../../../../src/seeded-random.ts';
+import type { SlotRanges } from '../../../../../src/shardctrl/index.ts';
+import { scanReport } from './checkpoints.ts';
+import { Machine } from './machine.ts';
 
 const MAX_ROUND = 8;
 const RESTART = 0.1;

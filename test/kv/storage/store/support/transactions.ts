@@ -1,7 +1,7 @@
 /** Builds the parts of transactions, and runs their commands on test shards. */
 import { expect } from 'vitest';
-import type { Compare, KvRecord, TxnOp } from '../../../../../src/kv/api/data/keys.js';
-import { decodeCommits } from '../../../../../src/kv/storage/store/format/event-codec.js';
+import type { Compare, KvRecord, TxnOp } from '../../../../../src/kv/api/data/keys.ts';
+import { decodeCommits } from '../../../../../src/kv/storage/store/format/event-codec.ts';
 import {
   decodeEvents,
   type KvCommand,
@@ -10,11 +10,11 @@ import {
   NO_SHIFT,
   type TxnId,
   type TxnPart,
-} from '../../../../../src/kv/storage/store/index.js';
-import { definitionOf } from '../../../../../src/kv/storage/store/registry.js';
-import { LEVEL_3, type SlotRanges, slotOfKey, slotsOf } from '../../../../../src/shardctrl/index.js';
-import { del, part } from './commands.js';
-import { Machine } from './machine.js';
+} from '../../../../../src/kv/storage/store/index.ts';
+import { definitionOf } from '../../../../../src/kv/storage/store/registry.ts';
+import { LEVEL_3, type SlotRanges, slotOfKey, slotsOf } from '../../../../../src/shardctrl/index.ts';
+import { del, part } from './commands.ts';
+import { Machine } from './machine.ts';
 
 export const MIB = 1024 * 1024;
 export const SOLO_ID: TxnId = { home: 1, index: 99 };

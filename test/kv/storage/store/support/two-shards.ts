@@ -1,12 +1,12 @@
 /** Runs client writes and randomly ordered migration steps on two shards, against a model. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect } from 'vitest';
-import type { KvCommand, KvResult } from '../../../../../src/kv/storage/store/index.js';
-import { type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { ClientModel } from './client-model.js';
-import { del, EVERYTHING, idempotencyOf, put } from './commands.js';
-import { Machine } from './machine.js';
-import { exportAll, install, keysIn } from './moves.js';
+import type { KvCommand, KvResult } from '../../../../../src/kv/storage/store/index.ts';
+import { type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.ts';
+import { ClientModel } from './client-model.ts';
+import { del, EVERYTHING, idempotencyOf, put } from './commands.ts';
+import { Machine } from './machine.ts';
+import { exportAll, install, keysIn } from './moves.ts';
 
 const MOVING: SlotRanges = [
   [0, 300],

@@ -1,7 +1,7 @@
 /** The transaction commands on a home shard and a participant, with late and repeated messages. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { assert, beforeEach, expect, it } from 'vitest';
-import { Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
+import { Table } from '../../../../../src/kv/storage/store/format/key-layout.ts';
 import {
   addsData,
   decodeCommand,
@@ -11,12 +11,12 @@ import {
   type KvCommand,
   LOCKED,
   type TxnId,
-} from '../../../../../src/kv/storage/store/index.js';
-import { tableRows } from '../../../../../src/kv/storage/store/state/slot-table.js';
-import { slotOfKey, slotsOf } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, idempotencyOf, part, put } from '../support/commands.js';
-import { Machine } from '../support/machine.js';
-import { exportAll, exportSince, freeze, importPages, install, moveSlots } from '../support/moves.js';
+} from '../../../../../src/kv/storage/store/index.ts';
+import { tableRows } from '../../../../../src/kv/storage/store/state/slot-table.ts';
+import { slotOfKey, slotsOf } from '../../../../../src/shardctrl/index.ts';
+import { del, EVERYTHING, idempotencyOf, part, put } from '../support/commands.ts';
+import { Machine } from '../support/machine.ts';
+import { exportAll, exportSince, freeze, importPages, install, moveSlots } from '../support/moves.ts';
 
 const ID = { home: 1, index: 99 };
 const KEY = Buffer.from('k');
@@ -237,11 +237,11 @@ it('keeps the log encoding stable', () => {
   ]);
 });
 
-it('applies whatever it can decode', () => {
+it('applies whatever it can decode', async () => {
   const property = fc.property(fc.constantFrom(...COMMANDS), fc.nat(), fc.nat(255), ([command], at, byte) => {
     const bytes = encodeCommand(command, 0);
     bytes[2 + (at % (bytes.length - 2))] = byte;
     if ('command' in decodeCommand(bytes)) expect(() => shard.applyBytes(bytes)).not.toThrow();
   });
-  fc.assert(property, { seed: 1, numRuns: 500 });
+  await fc.assert(property, { seed: 1, numRuns: 500 });
 });

@@ -1,14 +1,14 @@
 /** `txn_commit` on the home s1, which serves `a` and `d`. The votes of s2 (`b`) and s3 (`c`) are written by hand. */
 import { beforeEach, expect, it } from 'vitest';
-import { leaseKey, queueKey } from '../../../../../src/kv/api/format/lease-codec.js';
-import { MAX_TXN_RESULT_BYTES } from '../../../../../src/kv/api/limits/cluster-limits.js';
-import { lockName } from '../../../../../src/kv/storage/store/format/txn-keys.js';
-import type { Committed, MemberParts, VotedRecord } from '../../../../../src/kv/storage/store/format/txn-types.js';
-import { DEFERRED, type KvCommand, NO_SHIFT, type ShardVote } from '../../../../../src/kv/storage/store/index.js';
-import { slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { del, idempotencyOf, part, put } from '../support/commands.js';
-import { times } from '../support/few-slots.js';
-import type { Machine } from '../support/machine.js';
+import { leaseKey, queueKey } from '../../../../../src/kv/api/format/lease-codec.ts';
+import { MAX_TXN_RESULT_BYTES } from '../../../../../src/kv/api/limits/cluster-limits.ts';
+import { lockName } from '../../../../../src/kv/storage/store/format/txn-keys.ts';
+import type { Committed, MemberParts, VotedRecord } from '../../../../../src/kv/storage/store/format/txn-types.ts';
+import { DEFERRED, type KvCommand, NO_SHIFT, type ShardVote } from '../../../../../src/kv/storage/store/index.ts';
+import { slotOfKey } from '../../../../../src/shardctrl/index.ts';
+import { del, idempotencyOf, part, put } from '../support/commands.ts';
+import { times } from '../support/few-slots.ts';
+import type { Machine } from '../support/machine.ts';
 import {
   acquire,
   commitOf,
@@ -28,7 +28,7 @@ import {
   textOf,
   txnOf,
   when,
-} from '../support/transactions.js';
+} from '../support/transactions.ts';
 
 const idempotency = idempotencyOf('t', 1);
 const REFUTED: Committed = { kind: 'committed', succeeded: false, results: [], positions: [[2, 7]] };

@@ -1,11 +1,11 @@
 /** Dividing a transaction among shards, and combining their votes into its result. */
 import { expect, it } from 'vitest';
-import { MAX_TXN_RESULT_BYTES } from '../../../../../src/kv/api/limits/cluster-limits.js';
-import type { Evaluation, StepResult, TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.js';
-import { conclude, positionsOf, split } from '../../../../../src/kv/storage/store/index.js';
-import { del, idempotencyOf, part, put } from '../support/commands.js';
-import { times } from '../support/few-slots.js';
-import { exists, get, incr, when } from '../support/transactions.js';
+import { MAX_TXN_RESULT_BYTES } from '../../../../../src/kv/api/limits/cluster-limits.ts';
+import type { Evaluation, StepResult, TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.ts';
+import { conclude, positionsOf, split } from '../../../../../src/kv/storage/store/index.ts';
+import { del, idempotencyOf, part, put } from '../support/commands.ts';
+import { times } from '../support/few-slots.ts';
+import { exists, get, incr, when } from '../support/transactions.ts';
 
 const OWNERS: Record<string, number> = { a: 10, b: 2, c: 3 };
 const partsOf = (txn: TxnPart) => split(txn, 10, (key) => OWNERS[String(key)]!);

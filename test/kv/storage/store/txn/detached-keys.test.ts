@@ -1,6 +1,6 @@
 /** The copies of records on which a home evaluates the writes of its participants. */
 import { expect, it } from 'vitest';
-import { DetachedKey, type DetachedRecords } from '../../../../../src/kv/storage/store/txn/detached-keys.js';
+import { DetachedKey, type DetachedRecords } from '../../../../../src/kv/storage/store/txn/detached-keys.ts';
 
 const KEY = Buffer.from('k');
 const VALUE = Buffer.from('v');

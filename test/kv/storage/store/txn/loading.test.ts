@@ -1,16 +1,16 @@
 /** Transactions load their rows in the background, so that a replica does not block on its disk. */
 import { setImmediate as turn } from 'node:timers/promises';
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { Compare } from '../../../../../src/kv/api/data/keys.js';
-import { recordKey } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import { keysOf } from '../../../../../src/kv/storage/store/format/txn-keys.js';
-import type { TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.js';
-import type { KvCommand } from '../../../../../src/kv/storage/store/index.js';
-import { ROWS_PER_LOAD } from '../../../../../src/kv/storage/store/state/row-queries.js';
-import { ColdShard } from '../support/cold-shard.js';
-import { del, idempotencyOf, part, put } from '../support/commands.js';
-import { times } from '../support/few-slots.js';
-import type { Machine } from '../support/machine.js';
+import type { Compare } from '../../../../../src/kv/api/data/keys.ts';
+import { recordKey } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import { keysOf } from '../../../../../src/kv/storage/store/format/txn-keys.ts';
+import type { TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.ts';
+import type { KvCommand } from '../../../../../src/kv/storage/store/index.ts';
+import { ROWS_PER_LOAD } from '../../../../../src/kv/storage/store/state/row-queries.ts';
+import { ColdShard } from '../support/cold-shard.ts';
+import { del, idempotencyOf, part, put } from '../support/commands.ts';
+import { times } from '../support/few-slots.ts';
+import type { Machine } from '../support/machine.ts';
 import {
   acquire,
   commitOf,
@@ -25,7 +25,7 @@ import {
   slotsOfKeys,
   txnOf,
   when,
-} from '../support/transactions.js';
+} from '../support/transactions.ts';
 
 const idempotency = idempotencyOf('t', 1);
 const TXN: TxnPart = { ...when([exists('b')], [acquire('c', 'x')], [put('a', 'v')]), idempotency };

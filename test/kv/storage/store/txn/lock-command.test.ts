@@ -1,12 +1,12 @@
 /** The verdicts and the vote of `txn_lock`, and the `txn_finish` that follows it. */
 import { beforeEach, expect, it } from 'vitest';
-import { MAX_TXN_RESULT_BYTES } from '../../../../../src/kv/api/limits/cluster-limits.js';
-import { recordKey } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import type { MemberParts, TimeShift, TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.js';
-import { LOCKED } from '../../../../../src/kv/storage/store/index.js';
-import { del, part, put } from '../support/commands.js';
-import type { Machine } from '../support/machine.js';
-import { HANDOFF, moveSlots } from '../support/moves.js';
+import { MAX_TXN_RESULT_BYTES } from '../../../../../src/kv/api/limits/cluster-limits.ts';
+import { recordKey } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import type { MemberParts, TimeShift, TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.ts';
+import { LOCKED } from '../../../../../src/kv/storage/store/index.ts';
+import { del, part, put } from '../support/commands.ts';
+import type { Machine } from '../support/machine.ts';
+import { HANDOFF, moveSlots } from '../support/moves.ts';
 import {
   eventsOf,
   exists,
@@ -25,7 +25,7 @@ import {
   slotsOfKeys,
   textOf,
   when,
-} from '../support/transactions.js';
+} from '../support/transactions.ts';
 
 let shard: Machine;
 

@@ -1,8 +1,8 @@
 /** The conversion of a client's expiry times to the clock of a shard. */
 import { expect, it } from 'vitest';
-import { shiftOp, shiftPart } from '../../../../../src/kv/storage/store/txn/members.js';
-import { del, part, put } from '../support/commands.js';
-import { exists, get, touch, when } from '../support/transactions.js';
+import { shiftOp, shiftPart } from '../../../../../src/kv/storage/store/txn/members.ts';
+import { del, part, put } from '../support/commands.ts';
+import { exists, get, touch, when } from '../support/transactions.ts';
 
 const expiringAt = (expiresAtMs: number) => ({ ...put('a', 'v'), expiresAtMs });
 

@@ -1,9 +1,9 @@
 /** The log encoding of parts and of shared commits. commands.test.ts has that of the other commands. */
 import { expect, it } from 'vitest';
-import type { TxnOp } from '../../../../../src/kv/api/data/keys.js';
-import { levelOfCommand } from '../../../../../src/kv/storage/store/command-codec.js';
-import { Trait } from '../../../../../src/kv/storage/store/format/command-fields.js';
-import type { Committed, TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.js';
+import type { TxnOp } from '../../../../../src/kv/api/data/keys.ts';
+import { levelOfCommand } from '../../../../../src/kv/storage/store/command-codec.ts';
+import { Trait } from '../../../../../src/kv/storage/store/format/command-fields.ts';
+import type { Committed, TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.ts';
 import {
   addsData,
   decodeCommand,
@@ -14,9 +14,9 @@ import {
   type KvCommand,
   type ShardVote,
   traitsOf,
-} from '../../../../../src/kv/storage/store/index.js';
-import { LEVEL_3 } from '../../../../../src/shardctrl/index.js';
-import { del, idempotencyOf, part, put } from '../support/commands.js';
+} from '../../../../../src/kv/storage/store/index.ts';
+import { LEVEL_3 } from '../../../../../src/shardctrl/index.ts';
+import { del, idempotencyOf, part, put } from '../support/commands.ts';
 import {
   commitOf,
   exists,
@@ -31,7 +31,7 @@ import {
   touch,
   txnOf,
   when,
-} from '../support/transactions.js';
+} from '../support/transactions.ts';
 
 const shift = { unixOffsetMs: -5, ttlMarginMs: 7 };
 const RESULT: Committed = { kind: 'committed', succeeded: false, results: [], positions: [] };

@@ -1,14 +1,14 @@
 /** What the state machine enforces for ranges and logs by itself, whatever the leader lets through. */
 import { beforeEach, describe, expect, it } from 'vitest';
-import { entryKey } from '../../../../../src/kv/api/data/log-keys.js';
-import { TallyCounter } from '../../../../../src/kv/api/data/range-tally.js';
-import { decodeRecord } from '../../../../../src/kv/api/format/record-codec.js';
-import { rowChange, unfinishedWrites } from '../../../../../src/kv/storage/store/backup/unfinished-writes.js';
-import { decodeCommand, encodeCommand, LOCKED, levelOf } from '../../../../../src/kv/storage/store/index.js';
-import { LEVEL_4, LEVEL_5 } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, part, put } from '../support/commands.js';
-import type { Machine } from '../support/machine.js';
-import { lockOf, prepareOf, runFor, SOLO_ID, shardWith, txnOf } from '../support/transactions.js';
+import { entryKey } from '../../../../../src/kv/api/data/log-keys.ts';
+import { TallyCounter } from '../../../../../src/kv/api/data/range-tally.ts';
+import { decodeRecord } from '../../../../../src/kv/api/format/record-codec.ts';
+import { rowChange, unfinishedWrites } from '../../../../../src/kv/storage/store/backup/unfinished-writes.ts';
+import { decodeCommand, encodeCommand, LOCKED, levelOf } from '../../../../../src/kv/storage/store/index.ts';
+import { LEVEL_4, LEVEL_5 } from '../../../../../src/shardctrl/index.ts';
+import { del, EVERYTHING, part, put } from '../support/commands.ts';
+import type { Machine } from '../support/machine.ts';
+import { lockOf, prepareOf, runFor, SOLO_ID, shardWith, txnOf } from '../support/transactions.ts';
 
 const OTHER_ID = { home: 2, index: 7 };
 const append = (log: string, value: string, rank = {}) =>

@@ -1,12 +1,12 @@
 /** Reads of the applied state without a log entry: the parts of snapshot reads, and the results for retries. */
 import { assert, beforeEach, describe, expect, it } from 'vitest';
-import { ANY_REVISION } from '../../../../../src/kv/api/data/keys.js';
-import { IDEMPOTENCY_TTL_MS } from '../../../../../src/kv/storage/store/commands/idempotency.js';
-import { keysOf } from '../../../../../src/kv/storage/store/format/txn-keys.js';
-import type { TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.js';
-import { del, idempotencyOf, part, put } from '../support/commands.js';
-import type { Machine } from '../support/machine.js';
-import { exists, found, get, holdLocks, incr, shardWith, slotsOfKeys, txnOf, when } from '../support/transactions.js';
+import { ANY_REVISION } from '../../../../../src/kv/api/data/keys.ts';
+import { IDEMPOTENCY_TTL_MS } from '../../../../../src/kv/storage/store/commands/idempotency.ts';
+import { keysOf } from '../../../../../src/kv/storage/store/format/txn-keys.ts';
+import type { TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.ts';
+import { del, idempotencyOf, part, put } from '../support/commands.ts';
+import type { Machine } from '../support/machine.ts';
+import { exists, found, get, holdLocks, incr, shardWith, slotsOfKeys, txnOf, when } from '../support/transactions.ts';
 
 let shard: Machine;
 

@@ -1,14 +1,14 @@
 /** When a shard answers a transaction with a false comparison by itself. It serves `a`, `b` and `c`, but not `z`. */
 import { setImmediate as turn } from 'node:timers/promises';
 import { beforeEach, expect, it } from 'vitest';
-import type { Compare, TxnOp } from '../../../../../src/kv/api/data/keys.js';
-import { recordKey } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import type { TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.js';
-import { isRefutable, LOCKED } from '../../../../../src/kv/storage/store/index.js';
-import { LEVEL_2 } from '../../../../../src/shardctrl/index.js';
-import { ColdShard } from '../support/cold-shard.js';
-import { del, idempotencyOf, part, put } from '../support/commands.js';
-import type { Machine } from '../support/machine.js';
+import type { Compare, TxnOp } from '../../../../../src/kv/api/data/keys.ts';
+import { recordKey } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import type { TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.ts';
+import { isRefutable, LOCKED } from '../../../../../src/kv/storage/store/index.ts';
+import { LEVEL_2 } from '../../../../../src/shardctrl/index.ts';
+import { ColdShard } from '../support/cold-shard.ts';
+import { del, idempotencyOf, part, put } from '../support/commands.ts';
+import type { Machine } from '../support/machine.ts';
 import {
   exists,
   found,
@@ -26,7 +26,7 @@ import {
   textOf,
   txnOf,
   when,
-} from '../support/transactions.js';
+} from '../support/transactions.ts';
 
 const SLOTS = slotsOfKeys('a', 'b', 'c');
 const idempotency = idempotencyOf('t', 1);

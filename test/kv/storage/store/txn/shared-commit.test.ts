@@ -1,12 +1,12 @@
 /** `txn_lock` and `txn_commit` on a home and a participant. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { assert, beforeEach, expect, it } from 'vitest';
-import type { Compare, TxnOp } from '../../../../../src/kv/api/data/keys.js';
-import { queueKey } from '../../../../../src/kv/api/format/lease-codec.js';
-import { decodeRecord } from '../../../../../src/kv/api/format/record-codec.js';
-import { finishCommand } from '../../../../../src/kv/data/txn/finisher.js';
-import { rowChange, unfinishedWrites } from '../../../../../src/kv/storage/store/backup/unfinished-writes.js';
-import { recordKey } from '../../../../../src/kv/storage/store/format/key-layout.js';
+import type { Compare, TxnOp } from '../../../../../src/kv/api/data/keys.ts';
+import { queueKey } from '../../../../../src/kv/api/format/lease-codec.ts';
+import { decodeRecord } from '../../../../../src/kv/api/format/record-codec.ts';
+import { finishCommand } from '../../../../../src/kv/data/txn/finisher.ts';
+import { rowChange, unfinishedWrites } from '../../../../../src/kv/storage/store/backup/unfinished-writes.ts';
+import { recordKey } from '../../../../../src/kv/storage/store/format/key-layout.ts';
 import {
   decodeEvents,
   LOCKED,
@@ -14,12 +14,12 @@ import {
   NO_SHIFT,
   split,
   type TxnPart,
-} from '../../../../../src/kv/storage/store/index.js';
-import { shiftPart } from '../../../../../src/kv/storage/store/txn/members.js';
-import { slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, idempotencyOf, part, put } from '../support/commands.js';
-import type { Machine } from '../support/machine.js';
-import { get, recordOf, shardWith } from '../support/transactions.js';
+} from '../../../../../src/kv/storage/store/index.ts';
+import { shiftPart } from '../../../../../src/kv/storage/store/txn/members.ts';
+import { slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.ts';
+import { del, EVERYTHING, idempotencyOf, part, put } from '../support/commands.ts';
+import type { Machine } from '../support/machine.ts';
+import { get, recordOf, shardWith } from '../support/transactions.ts';
 
 const id = { home: 1, index: 2, serial: 0 };
 const ANCHOR = Buffer.from('a');
@@ -121,7 +121,7 @@ async function expectSameAsOneByOne(commits: readonly TxnPart[][]): Promise<void
 
 it('has the results, records and events of its members run one by one', { tags: 'slow' }, async () => {
   const commits = fc.array(fc.array(transaction, { minLength: 1 }), { maxLength: 3 });
-  await fc.assert(fc.asyncProperty(commits, expectSameAsOneByOne).beforeEach(start), { numRuns: 150 });
+  await fc.assert(fc.property(commits, expectSameAsOneByOne), { numRuns: 150, plugins: [fc.beforeEach(start)] });
 });
 
 it('evaluates every kind of operation on the copy of a record as its shard does', async () => {

@@ -1,13 +1,13 @@
 /** The votes, decisions and writes of a solo commit. commands.test.ts has its late and repeated messages. */
 import { beforeEach, expect, it } from 'vitest';
-import { MAX_TXN_RESULT_BYTES } from '../../../../../src/kv/api/limits/cluster-limits.js';
-import type { Committed, Decision, TxnId, TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.js';
-import type { Commit } from '../../../../../src/kv/storage/store/index.js';
-import { slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { del, idempotencyOf, part, put } from '../support/commands.js';
-import { times } from '../support/few-slots.js';
-import type { Machine } from '../support/machine.js';
-import { HANDOFF, moveSlots } from '../support/moves.js';
+import { MAX_TXN_RESULT_BYTES } from '../../../../../src/kv/api/limits/cluster-limits.ts';
+import type { Committed, Decision, TxnId, TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.ts';
+import type { Commit } from '../../../../../src/kv/storage/store/index.ts';
+import { slotOfKey } from '../../../../../src/shardctrl/index.ts';
+import { del, idempotencyOf, part, put } from '../support/commands.ts';
+import { times } from '../support/few-slots.ts';
+import type { Machine } from '../support/machine.ts';
+import { HANDOFF, moveSlots } from '../support/moves.ts';
 import {
   commitsOf,
   exists,
@@ -24,7 +24,7 @@ import {
   textOf,
   txnOf,
   when,
-} from '../support/transactions.js';
+} from '../support/transactions.ts';
 
 const DECISION: Decision = { succeeded: true, revision: 50, participants: [[2, 7]] };
 const RESULT: Committed = { kind: 'committed', succeeded: true, results: [], positions: [[2, 7]] };

@@ -1,19 +1,19 @@
 /** The limits on the size of the records that one entry or one read loads. */
 import { assert, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { ANY_REVISION } from '../../../../../src/kv/api/data/keys.js';
-import { encodeRecord } from '../../../../../src/kv/api/format/record-codec.js';
-import { MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../../../src/kv/api/limits/cluster-limits.js';
-import { recordKey } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import { keysOf, lockKey } from '../../../../../src/kv/storage/store/format/txn-keys.js';
-import type { TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.js';
-import type { KvCommand } from '../../../../../src/kv/storage/store/index.js';
-import { definitionOf } from '../../../../../src/kv/storage/store/registry.js';
-import { ROWS_PER_LOAD } from '../../../../../src/kv/storage/store/state/row-queries.js';
-import { nameOf } from '../../../../../src/raft/sorted-rows.js';
-import { slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { ColdShard } from '../support/cold-shard.js';
-import { part } from '../support/commands.js';
-import { times } from '../support/few-slots.js';
+import { ANY_REVISION } from '../../../../../src/kv/api/data/keys.ts';
+import { encodeRecord } from '../../../../../src/kv/api/format/record-codec.ts';
+import { MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../../../src/kv/api/limits/cluster-limits.ts';
+import { recordKey } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import { keysOf, lockKey } from '../../../../../src/kv/storage/store/format/txn-keys.ts';
+import type { TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.ts';
+import type { KvCommand } from '../../../../../src/kv/storage/store/index.ts';
+import { definitionOf } from '../../../../../src/kv/storage/store/registry.ts';
+import { ROWS_PER_LOAD } from '../../../../../src/kv/storage/store/state/row-queries.ts';
+import { nameOf } from '../../../../../src/raft/sorted-rows.ts';
+import { slotOfKey } from '../../../../../src/shardctrl/index.ts';
+import { ColdShard } from '../support/cold-shard.ts';
+import { part } from '../support/commands.ts';
+import { times } from '../support/few-slots.ts';
 import {
   commitOf,
   exists,
@@ -25,7 +25,7 @@ import {
   slotsOfKeys,
   txnOf,
   when,
-} from '../support/transactions.js';
+} from '../support/transactions.ts';
 
 /** Keys whose rows have 1 MiB each, and together reach the limit of a wide transaction. */
 const LARGE = times(MAX_TXN_STORED_BYTES / MIB, (i) => `{a}large${i}`);

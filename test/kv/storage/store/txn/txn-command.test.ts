@@ -1,15 +1,15 @@
 /** How a shard evaluates and applies a transaction whose keys are all its own. */
 import { beforeEach, expect, it } from 'vitest';
-import type { Compare } from '../../../../../src/kv/api/data/keys.js';
-import { queueKey } from '../../../../../src/kv/api/format/lease-codec.js';
-import { MAX_TXN_RESULT_BYTES } from '../../../../../src/kv/api/limits/cluster-limits.js';
-import { IDEMPOTENCY_TTL_MS } from '../../../../../src/kv/storage/store/commands/idempotency.js';
-import type { TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.js';
-import { slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { del, idempotencyOf, part, put } from '../support/commands.js';
-import { times } from '../support/few-slots.js';
-import type { Machine } from '../support/machine.js';
-import { freeze } from '../support/moves.js';
+import type { Compare } from '../../../../../src/kv/api/data/keys.ts';
+import { queueKey } from '../../../../../src/kv/api/format/lease-codec.ts';
+import { MAX_TXN_RESULT_BYTES } from '../../../../../src/kv/api/limits/cluster-limits.ts';
+import { IDEMPOTENCY_TTL_MS } from '../../../../../src/kv/storage/store/commands/idempotency.ts';
+import type { TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.ts';
+import { slotOfKey } from '../../../../../src/shardctrl/index.ts';
+import { del, idempotencyOf, part, put } from '../support/commands.ts';
+import { times } from '../support/few-slots.ts';
+import type { Machine } from '../support/machine.ts';
+import { freeze } from '../support/moves.ts';
 import {
   acquire,
   eventsOf,
@@ -28,7 +28,7 @@ import {
   textOf,
   txnOf,
   when,
-} from '../support/transactions.js';
+} from '../support/transactions.ts';
 
 let shard: Machine;
 

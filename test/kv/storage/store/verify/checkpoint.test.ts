@@ -1,22 +1,22 @@
 /** Tests the `mark` command and the scan of a verification checkpoint. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { idempotencyId } from '../../../../../src/kv/api/format/idempotency-codec.js';
-import { encodeRecord } from '../../../../../src/kv/api/format/record-codec.js';
-import { recordKey, slotIndexKey, Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import type { Finding, RecordListing } from '../../../../../src/kv/storage/store/index.js';
-import { SlotControl } from '../../../../../src/kv/storage/store/state/slot-control.js';
-import { TotalsTable } from '../../../../../src/kv/storage/store/state/totals-table.js';
-import { RowSet } from '../../../../../src/kv/storage/store/state/unowned-rows.js';
-import { Checkpoint as View } from '../../../../../src/kv/storage/store/verify/checkpoint.js';
-import type { EngineOp, EngineSnapshot } from '../../../../../src/raft/index.js';
-import { eachSlot, formatSlots, NO_SLOTS, type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { CANCELLING, FULL, mark, scanReport, UNTHROTTLED } from '../support/checkpoints.js';
-import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.js';
-import { Machine } from '../support/machine.js';
-import { MemoryRows } from '../support/memory-rows.js';
-import { exportAll, importPages, keysIn, moveSlots } from '../support/moves.js';
-import { step, TwoShards } from '../support/two-shards.js';
+import { idempotencyId } from '../../../../../src/kv/api/format/idempotency-codec.ts';
+import { encodeRecord } from '../../../../../src/kv/api/format/record-codec.ts';
+import { recordKey, slotIndexKey, Table } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import type { Finding, RecordListing } from '../../../../../src/kv/storage/store/index.ts';
+import { SlotControl } from '../../../../../src/kv/storage/store/state/slot-control.ts';
+import { TotalsTable } from '../../../../../src/kv/storage/store/state/totals-table.ts';
+import { RowSet } from '../../../../../src/kv/storage/store/state/unowned-rows.ts';
+import { Checkpoint as View } from '../../../../../src/kv/storage/store/verify/checkpoint.ts';
+import type { EngineOp, EngineSnapshot } from '../../../../../src/raft/index.ts';
+import { eachSlot, formatSlots, NO_SLOTS, type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.ts';
+import { CANCELLING, FULL, mark, scanReport, UNTHROTTLED } from '../support/checkpoints.ts';
+import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.ts';
+import { Machine } from '../support/machine.ts';
+import { MemoryRows } from '../support/memory-rows.ts';
+import { exportAll, importPages, keysIn, moveSlots } from '../support/moves.ts';
+import { step, TwoShards } from '../support/two-shards.ts';
 
 const ENGINE = 'shard';
 const slotOf = (key: string): number => slotOfKey(Buffer.from(key));
@@ -145,7 +145,7 @@ describe('a checkpoint of intact rows', () => {
 
   it('stays clean after random writes, expiry and moves', { tags: 'slow' }, async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { minLength: 10, maxLength: 60 }), async (steps) => {
+      fc.property(fc.array(step, { minLength: 10, maxLength: 60 }), async (steps) => {
         const world = new TwoShards();
         await world.start();
         for (const one of steps) {

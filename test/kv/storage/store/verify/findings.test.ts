@@ -1,14 +1,14 @@
 /** Tests rarer kinds of corruption and cancelled checkpoint scans. */
 import { describe, expect, it, vi } from 'vitest';
-import { encodeRecord } from '../../../../../src/kv/api/format/record-codec.js';
-import { recordKey, slotIndexKey, Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import type { Checkpoint, CheckpointRequest, ScanPace } from '../../../../../src/kv/storage/store/index.js';
-import { tableRows } from '../../../../../src/kv/storage/store/state/slot-table.js';
-import { slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { CANCELLING, FULL, mark, scanReport, UNTHROTTLED } from '../support/checkpoints.js';
-import { idempotencyOf, put } from '../support/commands.js';
-import { A, BOTH, corruptRow, shardAfter, times } from '../support/few-slots.js';
-import type { Machine } from '../support/machine.js';
+import { encodeRecord } from '../../../../../src/kv/api/format/record-codec.ts';
+import { recordKey, slotIndexKey, Table } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import type { Checkpoint, CheckpointRequest, ScanPace } from '../../../../../src/kv/storage/store/index.ts';
+import { tableRows } from '../../../../../src/kv/storage/store/state/slot-table.ts';
+import { slotOfKey } from '../../../../../src/shardctrl/index.ts';
+import { CANCELLING, FULL, mark, scanReport, UNTHROTTLED } from '../support/checkpoints.ts';
+import { idempotencyOf, put } from '../support/commands.ts';
+import { A, BOTH, corruptRow, shardAfter, times } from '../support/few-slots.ts';
+import type { Machine } from '../support/machine.ts';
 
 const KEY = Buffer.from('{a}');
 const SLOT = slotOfKey(KEY);
