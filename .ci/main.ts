@@ -5,8 +5,9 @@ import { resolve } from 'node:path';
 import { SUBCOMMANDS } from '../test/bench/subcommands.ts';
 import { jobShare, readFlags, someOf, valued } from '../test/command-line.ts';
 import { commitNumber } from '../test/commit.ts';
+import { changedFiles, slowTestsOf } from './changed.ts';
 import { type Outcome, outcomeOfTests } from './outcome.ts';
-import { ENGINE, fixedFiles, gateFiles, ROTATING_SHARES, shareOf, testFiles } from './selection.ts';
+import { ENGINE, fixedFiles, ROTATING_SHARES, rotatingFiles, shareOf, testFiles } from './selection.ts';
 
 const GATE_PARTS = ['static', 'fast', 'sim', 'processes'] as const;
 /** `slow` is the most likely to fail of the parts beyond the gate, so it runs before the others. */
@@ -15,6 +16,10 @@ type Part = (typeof ALL_PARTS)[number];
 
 const TOOLS = resolve('.tmp/ci-tools');
 const REPORTS = '.tmp/ci-reports';
+
+/** A large change has more slow tests than fit into the gate's 25 minutes. No further group of them starts after this time. */
+const CHANGED_TESTS_UNTIL_MS = 17 * 60_000;
+const CHANGED_FILES_PER_STEP = 12;
 
 const flags = readFlags(
   {
@@ -29,6 +34,7 @@ const flags = readFlags(
     full: { type: 'boolean', nargs: 0, default: false, describe: 'run everything' },
     parts: valued(`run only these: ${ALL_PARTS.join(',')}`, someOf('', ALL_PARTS).coerce),
     shard: jobShare('run only share I of N of the rotating files, the slow tier and the mutants'),
+    since: valued('run the slow tests of what has changed since this commit', String),
     list: { type: 'boolean', default: false, describe: 'print the commands instead of running them' },
   },
 );
@@ -39,6 +45,8 @@ interface Step {
   /** Present if the command runs Vitest. Empty for all files. */
   readonly testFiles?: readonly string[];
   readonly env?: NodeJS.ProcessEnv;
+  /** Left out if the run has taken longer than this. */
+  readonly startsUntilMs?: number;
 }
 
 const ENV = {
@@ -54,6 +62,17 @@ const ENV = {
 };
 
 const PUBLISHED_LEVELDB = { QUORATE_LEVELDB: 'published' };
+
+/** Returns the steps for the slow tests of what has changed. The first, with the closest tests, always runs. */
+function changedSteps(candidates: readonly string[]): Step[] {
+  const files = slowTestsOf(changedFiles(flags.since), candidates);
+  return Array.from({ length: Math.ceil(files.length / CHANGED_FILES_PER_STEP) }, (_, i) => ({
+    name: `slow tests of the change, group ${i + 1}`,
+    command: ['npx', 'vitest', 'run'],
+    testFiles: files.slice(i * CHANGED_FILES_PER_STEP, (i + 1) * CHANGED_FILES_PER_STEP),
+    ...(i > 0 && { startsUntilMs: CHANGED_TESTS_UNTIL_MS }),
+  }));
+}
 
 function stepsOf(part: Part): Step[] {
   const { full, shard } = flags;
@@ -78,13 +97,15 @@ function stepsOf(part: Part): Step[] {
     case 'sim':
       return [{ name: part, command: ['npm', 'run', 'sim', '--', '--seeds', full ? '48' : '4'] }];
     case 'processes': {
+      const fixed: Step = { name: part, command: ['npx', 'vitest', 'run'], testFiles: fixedFiles(testFiles()) };
+      if (full) return [fixed];
       const share = shard ?? { index: (commitNumber() % ROTATING_SHARES) + 1, count: ROTATING_SHARES };
+      const rotating = rotatingFiles(testFiles());
+      const inShare = shareOf(rotating, share);
       return [
-        {
-          name: full ? part : `${part} --shard ${share.index}/${share.count}`,
-          command: ['npx', 'vitest', 'run'],
-          testFiles: full ? fixedFiles(testFiles()) : gateFiles(testFiles(), share),
-        },
+        fixed,
+        ...changedSteps(rotating.filter((file) => !inShare.includes(file))),
+        { ...fixed, name: `${part} --shard ${share.index}/${share.count}`, testFiles: inShare },
       ];
     }
     case 'slow':
@@ -134,7 +155,12 @@ function runAll(steps: readonly Step[]): number {
   const durations: string[] = [];
   const failures: string[] = [];
   let passed = 0;
+  const leftOut: string[] = [];
   for (const step of steps) {
+    if (performance.now() > (step.startsUntilMs ?? Number.POSITIVE_INFINITY)) {
+      leftOut.push(...step.testFiles!);
+      continue;
+    }
     console.log(`\n=== ${step.name}`);
     const startedMs = performance.now();
     const outcome = run(step);
@@ -143,6 +169,7 @@ function runAll(steps: readonly Step[]): number {
     failures.push(...outcome.failures.map((failure) => `FAILED ${step.name}: ${failure}`));
     if ([INSTALL, BUILD_LEVELDB].includes(step) && failures.length > 0) break;
   }
+  if (leftOut.length > 0) console.log(`\nNo time was left for: npx vitest run ${leftOut.join(' ')}`);
   const offset = ENV.QUORATE_SEED_OFFSET;
   const replay =
     offset && failures.length > 0 ? [`Replay a test with QUORATE_SEED_OFFSET=${offset} npx vitest run PATH`] : [];

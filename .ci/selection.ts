@@ -88,10 +88,8 @@ export const fixedFiles = (files: readonly string[]): string[] =>
 
 export const fullOnlyFiles = (files: readonly string[]): string[] => matching(FULL_ONLY, files);
 
-/** Returns the fixed files, and one share of the others. */
-export function gateFiles(files: readonly string[], share: Share): string[] {
-  const fixed = fixedFiles(files);
-  const fullOnly = fullOnlyFiles(files);
-  const others = files.filter((file) => !fixed.includes(file) && !fullOnly.includes(file));
-  return [...fixed, ...shareOf(others, share)];
+/** Returns the files that the gate runs only if the commit changes what they test, or selects their share. */
+export function rotatingFiles(files: readonly string[]): string[] {
+  const others = new Set([...fixedFiles(files), ...fullOnlyFiles(files)]);
+  return files.filter((file) => !others.has(file));
 }

@@ -28,9 +28,6 @@ updates:
       # The types are those of the oldest supported Node.js.
       - dependency-name: '@types/node'
         update-types: ['version-update:semver-major']
-      # Newer versions of the AWS SDK drop Node.js 20.
-      - dependency-name: '@aws-sdk/*'
-      - dependency-name: '@smithy/*'
       # The client is tested against this old version.
       - dependency-name: opentelemetry-api-1.8
 

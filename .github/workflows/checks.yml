@@ -8,10 +8,6 @@ on:
         description: Arguments of .ci/run
         type: string
         required: true
-      node:
-        description: Version of Node.js
-        type: string
-        default: '26'
 
 permissions:
   contents: read
@@ -24,7 +20,7 @@ jobs:
     # As root on Debian, .ci/run installs the tools that tests need. Tests of full disks and network faults mount file
     # systems and create namespaces, which needs --privileged. --init reaps orphaned test processes.
     container:
-      image: node:${{ inputs.node }}-bookworm
+      image: node:26-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -38,5 +34,4 @@ jobs:
           init-shell: none
       # The checkout belongs to the runner's user, and Git refuses to read another user's repository.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: npm install --global npm@11
       - run: .ci/run ${{ inputs.arguments }}

@@ -17,10 +17,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [static, fast, sim, processes, node20]
+        part: [static, fast, sim, processes]
     uses: ./.github/workflows/checks.yml
     with:
-      arguments: --parts ${{ matrix.part }}
+      arguments: --parts ${{ matrix.part }} --since ${{ github.event.pull_request.base.sha || github.event.before }}
 
   platforms:
     uses: ./.github/workflows/platforms.yml

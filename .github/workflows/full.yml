@@ -10,19 +10,16 @@ permissions:
   contents: read
 
 jobs:
-  # These jobs cover the parts processes and node20.
+  # These jobs cover the part processes.
   tests:
     strategy:
       fail-fast: false
       matrix:
-        node: ['20.19', '22', '24', '26']
         part: [fast, sim, slow --shard 1/4, slow --shard 2/4, slow --shard 3/4, slow --shard 4/4]
     uses: ./.github/workflows/checks.yml
     with:
-      node: ${{ matrix.node }}
       arguments: --full --parts ${{ matrix.part }}
 
-  # These do not depend on the version of Node.js.
   analysis:
     strategy:
       fail-fast: false

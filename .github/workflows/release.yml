@@ -72,8 +72,6 @@ jobs:
           node-version: 26
           package-manager-cache: false
       - run: echo "VERSION=${GITHUB_REF_NAME#v}" >> "$GITHUB_ENV"
-      # npm 12 leaves the shrinkwrap out of a package.
-      - run: npm install --global npm@11
       - run: npm ci --ignore-scripts
       - uses: actions/download-artifact@v5
         with:
