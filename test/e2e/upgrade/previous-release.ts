@@ -13,6 +13,7 @@ export interface Release {
 export const RELEASES = {
   '0.5.0': { commit: 'c2f5254e9ccc02b8061fec52ecc3ce366f1bede1', level: 3 },
   '0.6.0': { commit: '32463c99c28c1c08cec73bef591392e77df80c53', level: 4 },
+  '0.7.0': { commit: '72e5443a66a34b1562ef1571aa025127dba5ad35', level: 5 },
 } satisfies Record<string, Release>;
 
 const ROOT = join(import.meta.dirname, '../../..');
@@ -34,7 +35,8 @@ export async function buildRelease({ commit }: Release): Promise<NodeLaunch> {
       await run('git', ['archive', '--output', join(cwd, 'source.tar'), commit], { cwd: ROOT });
       await run('tar', ['-xf', 'source.tar'], { cwd });
       await run('npm', ['ci', '--include=dev', '--ignore-scripts', '--prefer-offline'], { cwd });
-      await run('npm', ['run', 'build'], { cwd });
+      // Without a compiler, the build saves the minute for LevelDB. Its nodes then use the published one.
+      await run('npm', ['run', 'build'], { cwd, env: { ...process.env, CXX: 'false' } });
       // Biome rejects a second root configuration below the repository's.
       for (const name of ['source.tar', 'biome.json']) rmSync(join(cwd, name));
       renameSync(cwd, directory);
