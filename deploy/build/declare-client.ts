@@ -78,4 +78,7 @@ collect('index.d.ts');
 files.set('api.d.ts', await expandApiTypes());
 files.set('buffer.d.ts', readFileSync(join(import.meta.dirname, 'buffer-type.d.ts'), 'utf8'));
 
-for (const [path, text] of files) writeChanged(join(PACKAGE, path), text);
+// The declarations count as CommonJS, because TypeScript's `--module node16` lets CommonJS import no others.
+for (const [path, text] of files) writeChanged(join(PACKAGE, 'types', path), text);
+writeChanged(join(PACKAGE, 'types/package.json'), '{ "type": "commonjs" }\n');
+writeChanged(join(PACKAGE, 'index.d.ts'), "export * from './types/index.js';\n");

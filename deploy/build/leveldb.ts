@@ -6,11 +6,12 @@
  * The binding's JavaScript is a copy. The installed one can be tied to only one binary per process, and in an
  * application that embeds a cluster, that choice belongs to the application.
  */
+import { hash } from 'node:crypto';
 import { readdirSync, readFileSync, rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join, relative } from 'node:path';
 import { applyPatch, parsePatch } from 'diff';
-import { build } from 'esbuild';
+import { build, type Plugin } from 'esbuild';
 import { LICENSES_FILE, licensesOf } from './licenses.ts';
 import { writeChanged } from './write-changed.ts';
 
@@ -52,7 +53,8 @@ function originalSources(): Map<string, string> {
   ]);
 }
 
-function writeSources(): void {
+/** Returns a hash of all that the binary is built from. */
+function writeSources(): string {
   const sources = originalSources();
   for (const patch of parsePatch(read(import.meta.dirname, 'leveldb.patch'))) {
     const path = join(SOURCE, LEVELDB, patch.oldFileName!.replace(/^a\//, ''));
@@ -62,12 +64,41 @@ function writeSources(): void {
   }
   for (const [path, text] of sources) writeChanged(path, text);
   for (const path of filesBelow(SOURCE)) if (!sources.has(path)) rmSync(path);
+  return hash('sha256', [...sources.values(), read(import.meta.dirname, 'compile-leveldb.ts')].join('')).slice(0, 16);
 }
 
-async function writeScripts(): Promise<void> {
-  const options = { absWorkingDir: ROOT, bundle: true, platform: 'node', metafile: true, write: false } as const;
-  const level = await build({ ...options, entryPoints: [require.resolve('level')], external: ['abstract-level'] });
-  const compile = await build({ ...options, entryPoints: ['deploy/build/compile-leveldb.ts'], format: 'esm' });
+/** Replaces the binding's loader, which searches only the package. */
+const ownLoader: Plugin = {
+  name: 'own-loader',
+  setup: ({ onLoad }) =>
+    onLoad({ filter: /classic-level.binding\.js$/ }, () => ({
+      contents: "module.exports = require('./leveldb-binary.ts').loadBinary(__dirname);",
+      resolveDir: import.meta.dirname,
+    })),
+};
+
+async function writeScripts(sourceHash: string): Promise<void> {
+  const define = { SOURCE_HASH: JSON.stringify(sourceHash) };
+  const options = {
+    absWorkingDir: ROOT,
+    bundle: true,
+    platform: 'node',
+    define,
+    metafile: true,
+    write: false,
+  } as const;
+  const level = await build({
+    ...options,
+    entryPoints: [require.resolve('level')],
+    external: ['abstract-level'],
+    plugins: [ownLoader],
+  });
+  const compile = await build({
+    ...options,
+    entryPoints: ['deploy/build/compile-leveldb.ts'],
+    external: ['level'],
+    format: 'esm',
+  });
   writeChanged(join(OUT, 'level.cjs'), level.outputFiles[0]!.contents);
   writeChanged(join(OUT, 'compile.js'), compile.outputFiles[0]!.contents);
   const licenses = [
@@ -78,5 +109,4 @@ async function writeScripts(): Promise<void> {
   writeChanged(join(OUT, LICENSES_FILE), licenses.join('\n'));
 }
 
-writeSources();
-await writeScripts();
+await writeScripts(writeSources());

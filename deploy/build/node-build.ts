@@ -6,7 +6,7 @@ import { isBuiltin } from 'node:module';
 import { isAbsolute } from 'node:path';
 import type { Plugin } from 'esbuild';
 
-/** Bundled because we depend on details of one version, and because its manifest demands Node.js 22. */
+/** Bundled because we depend on details of one version. */
 const LUA_ENGINE = 'lua-redis-wasm';
 
 /** Leaves the `declared` packages out of the bundle. Fails the build if it uses any other package but the Lua engine. */

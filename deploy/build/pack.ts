@@ -4,9 +4,10 @@
  */
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, posix, resolve } from 'node:path';
+import { gunzipSync, gzipSync } from 'node:zlib';
 import root from '../../package.json' with { type: 'json' };
 import { bundledPackages } from './licenses.ts';
 
@@ -40,14 +41,10 @@ function stageServer(): string {
   const paths = ['dist', 'deploy', ...DOCUMENTS, 'package-lock.json', '.npmrc'];
   const directory = stage('quorate', Object.fromEntries(paths.map((path) => [path, path])));
   const { packages } = JSON.parse(readFileSync(join(ROOT, 'package-lock.json'), 'utf8'));
-  const { scripts, devDependencies, allowScripts, ...published } = root;
+  const { scripts, devDependencies, devEngines, ...published } = root;
   writeJson(join(directory, 'package.json'), {
     ...published,
-    // Compiles the patched LevelDB on a system for which the package has no binary.
-    scripts: { postinstall: scripts.postinstall },
-    files: [...root.files, 'npm-shrinkwrap.json'],
-    // npm ignores the shrinkwrap when it installs a package from a file. Exact versions give such an installation at
-    // least the direct dependencies that were tested.
+    // Package managers ignore a package's lock file. Exact versions give at least the direct dependencies that were tested.
     dependencies: Object.fromEntries(
       Object.keys(root.dependencies).map((name) => [name, packages[`node_modules/${name}`].version]),
     ),
@@ -57,8 +54,19 @@ function stageServer(): string {
   });
   // Removes the development tools from the lock file.
   npm(directory, 'install', '--package-lock-only', '--ignore-scripts');
-  cpSync(join(directory, 'package-lock.json'), join(directory, 'npm-shrinkwrap.json'));
+  // pnpm fails on a dependency with an install script, unless it is part of the package. These work without their scripts.
+  for (const [path, { inBundle }] of Object.entries<{ inBundle?: true }>(packages))
+    if (inBundle && existsSync(join(ROOT, path))) cpSync(join(ROOT, path), join(directory, path), { recursive: true });
   return directory;
+}
+
+/** Adds the lock file, from which the production guide installs the tested versions. npm does not pack one. */
+function addLockFile(tarball: string, server: string): void {
+  const [archive, entry] = [join(STAGING, 'quorate.tar'), 'package/npm-shrinkwrap.json'];
+  cpSync(join(server, 'package-lock.json'), join(STAGING, entry));
+  writeFileSync(archive, gunzipSync(readFileSync(tarball)));
+  execFileSync('tar', ['-rf', archive, '-C', STAGING, entry]);
+  writeFileSync(tarball, gzipSync(readFileSync(archive)));
 }
 
 /** The client's README is its page in `docs/`. The package has no other page, so links to them become their paths. */
@@ -96,8 +104,8 @@ const sha256 = (name: string): string =>
 try {
   mkdirSync(OUT, { recursive: true });
   const server = stageServer();
-  if (!npm(OUT, 'pack', '--json', server, stageClient()).includes('npm-shrinkwrap.json'))
-    throw new Error('npm left the shrinkwrap out of the package, as version 12 does; use npm 11');
+  npm(OUT, 'pack', server, stageClient());
+  addLockFile(join(OUT, `quorate-${root.version}.tgz`), server);
   const sbom = `quorate-${root.version}.cdx.json`;
   writeJson(join(OUT, sbom), withBundled(sbomOf(server)));
   const files = [`quorate-${root.version}.tgz`, `quorate-client-${root.version}.tgz`, sbom];

@@ -26,7 +26,7 @@ it('takes its figures from the benchmarks page', () => {
   expect(pairs.filter((pair) => !benchmarks.includes(pair))).toEqual([]);
 });
 
-// npm prints EBADENGINE for each such entry. See "Dependencies" in CONTRIBUTING.md for the Lua engine's.
+// npm prints EBADENGINE for each such entry.
 it('locks no package that demands a newer Node.js than the oldest supported one', () => {
   const oldest = `${root.engines.node.replace('>=', '')}.0`;
   const packages: Record<string, { engines?: { node?: string }; optional?: boolean }> = JSON.parse(

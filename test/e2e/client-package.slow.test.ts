@@ -47,7 +47,7 @@ const BUFFER = `
   result!.value.missing;`;
 const SAME = `
   import type * as Packed from 'quorate-client';
-  import type * as Source from '${ROOT}/src/kv/client/index.js';
+  import type * as Source from '${ROOT}/src/kv/client/index.ts';
   type Packs = { [Op in Packed.AdminOperation]: [Packed.AdminRequest<Op>, Packed.AdminResponse<Op>] };
   type Sources = { [Op in Source.AdminOperation]: [Source.AdminRequest<Op>, Source.AdminResponse<Op>] };
   const toSource = (packed: [Packs, Packed.ErrorCode, Packed.TxnJson]): [Sources, Source.ErrorCode, Source.TxnJson] => packed;
@@ -102,7 +102,7 @@ afterAll(() => {
   return cluster.close();
 });
 
-test.each(['', '--no-experimental-require-module', '--conditions=browser'])(
+test.each(['', '--conditions=browser'])(
   'sends the traceparent of an application on OpenTelemetry 1.8 with node %s',
   async (flags) => {
     expect(await project.run('env', `NODE_OPTIONS=${flags}`, process.execPath, 'traced.cjs')).toMatch(
@@ -111,7 +111,7 @@ test.each(['', '--no-experimental-require-module', '--conditions=browser'])(
   },
 );
 
-test.each(['app.mjs', 'app.cjs', '--no-experimental-require-module app.cjs'])('runs with node %s', async (args) => {
+test.each(['app.mjs', 'app.cjs'])('runs with node %s', async (args) => {
   expect(await project.run(process.execPath, ...args.split(' '))).toBe(OUTPUT);
 });
 
@@ -124,7 +124,7 @@ test.each([
 });
 
 test('declares the same types of the API as the source', async () => {
-  const flags = `--module nodenext --lib es2023 --skipLibCheck --exactOptionalPropertyTypes ${NODE_TYPES} same.mts`;
+  const flags = `--module nodenext --lib esnext --allowImportingTsExtensions --skipLibCheck --exactOptionalPropertyTypes ${NODE_TYPES} same.mts`;
   expect(await typeCheck(flags)).toBe('');
 });
 

@@ -30,7 +30,7 @@ beforeAll(async () => {
 });
 afterAll(() => project.remove());
 
-test('has checksums, one version, and no script but the one for LevelDB', async () => {
+test('has checksums, one version, and no script', async () => {
   const { version } = root;
   expect(await project.run('sh', '-c', 'cd release && sha256sum -c SHA256SUMS')).toBe(
     `quorate-${version}.tgz: OK\nquorate-client-${version}.tgz: OK\nquorate-${version}.cdx.json: OK`,
@@ -38,7 +38,7 @@ test('has checksums, one version, and no script but the one for LevelDB', async 
   expect(await project.run(MAIN, '--version')).toBe(version);
   expect(parse(read('deploy/helm/Chart.yaml'))).toMatchObject({ version, appVersion: version });
   expect(read('CHANGELOG.md')).toContain(`\n## ${version} - `);
-  expect(JSON.parse(read('package.json')).scripts).toEqual({ postinstall: root.scripts.postinstall });
+  expect(JSON.parse(read('package.json')).scripts).toBeUndefined();
   expect(readdirSync(join(DIST, '../deploy'))).toEqual(expect.arrayContaining(['quorate@.service', 'monitoring']));
 });
 
@@ -112,7 +112,7 @@ test.for(['before', 'after'])(
   async (order, context) => {
     needsPatchedLevelDb(context);
     // The application shares the installed copy of `level` with Quorate.
-    const level = `await import('${join(ROOT, 'node_modules/level/index.js')}')`;
+    const level = `await import('${join(DIST, '../node_modules/level/index.js')}')`;
     const app = `
     import { createRequire } from 'node:module';
     ${order === 'before' ? level : ''};
@@ -141,32 +141,84 @@ function packageForAnotherSystem(name: string): { copy: string; binary: string }
   return { copy, binary };
 }
 
-test('compiles LevelDB at installation only if its binary does not load, and never fails for it', (context) => {
-  needsPatchedLevelDb(context);
-  const { copy, binary } = packageForAnotherSystem('compiled');
-  const install = (CXX: string) =>
-    spawnSync('npm', ['run', '--silent', 'postinstall'], { cwd: copy, env: { ...process.env, CXX }, encoding: 'utf8' });
-  const failed = (text: string) => ({ status: 0, stderr: expect.stringContaining(text) });
-  expect(install('missing-compiler')).toMatchObject(failed(`run: node "${copy}/dist/leveldb/compile.js"`));
-  // A real compilation takes a minute. This checks the sources of the binding, and links by copying the good binary.
-  const compiler = project.path('compiler');
+/** A real compilation takes a minute. This compiler checks the binding's sources, and links by copying `result`. */
+function quickCompiler(name: string, result: string): string {
   const script = `case "$*" in
     --version) ;;
     *' binding.cc '*) exec c++ -fsyntax-only "$@" ;;
     *' -c '*) ;;
-    *) for output; do :; done; cp "$1" "$output" ;;
+    *) for output; do :; done; echo >> "$0.links"; cp "${result}" "$output" ;;
   esac`;
-  const linking = (file: string): string => {
-    writeFileSync(compiler, script.replace('$1', file));
-    return `sh ${compiler}`;
-  };
-  expect(install(linking(compiler))).toMatchObject(failed('cannot build the patched LevelDB'));
+  writeFileSync(project.path(name), script);
+  return `sh ${project.path(name)}`;
+}
+
+test('compiles LevelDB by compile.js only if its binary does not load', (context) => {
+  needsPatchedLevelDb(context);
+  const { copy, binary } = packageForAnotherSystem('compiled');
+  const compile = (CXX: string) =>
+    spawnSync(process.execPath, ['dist/leveldb/compile.js'], {
+      cwd: copy,
+      env: { ...process.env, CXX },
+      encoding: 'utf8',
+    });
+  const failed = (text: string) => ({ status: 1, stderr: expect.stringContaining(text) });
+  expect(compile('missing-compiler')).toMatchObject(failed('found no C++ compiler (tried missing-compiler)'));
+  expect(compile(quickCompiler('bad', MAIN))).toMatchObject(failed('cannot build the patched LevelDB'));
   const good = binary.replace(copy, join(DIST, '..'));
-  expect(install(linking(good))).toMatchObject({ status: 0, stderr: expect.stringMatching(/^compiling.*\n$/) });
+  expect(compile(quickCompiler('good', good))).toMatchObject({
+    status: 0,
+    stderr: expect.stringMatching(/^compiling.*\n$/),
+  });
   expect(readFileSync(binary).equals(readFileSync(good))).toBe(true);
-  expect(install('missing-compiler')).toMatchObject({ status: 0, stderr: '' });
+  expect(compile('missing-compiler')).toMatchObject({ status: 0, stderr: '' });
   const shipped = spawnSync(process.execPath, [join(DIST, 'leveldb/compile.js')], { env: {}, encoding: 'utf8' });
   expect(shipped).toMatchObject({ status: 0, stderr: '' });
+});
+
+test.for(['package', 'cache'])(
+  'compiles LevelDB once, into the %s, when nodes first need it',
+  async (place, context) => {
+    needsPatchedLevelDb(context);
+    const { copy, binary } = packageForAnotherSystem(`first-start-${place}`);
+    if (place === 'cache') {
+      // Even root cannot create a directory below a file.
+      rmSync(join(copy, 'dist/leveldb/prebuilds'), { recursive: true });
+      writeFileSync(join(copy, 'dist/leveldb/prebuilds'), '');
+    }
+    const [CXX, cache] = [quickCompiler(place, binary.replace(copy, join(DIST, '..'))), join(copy, 'cache')];
+    const environment = { QUORATE_DEV_CHILD: '0', QUORATE_LEVELDB: '', CXX, XDG_CACHE_HOME: cache };
+    const launch = () => ({ main: join(copy, 'dist/kv/cli/main.js'), environment });
+    const cluster = await LocalCluster.start({ nodes: 3, shards: 1, launch });
+    onTestFinished(() => cluster.close());
+    expect((await cluster.clusterView()).nodes.map(({ leveldb }) => leveldb)).toEqual(Array(3).fill('patched'));
+    expect(readFileSync(project.path(`${place}.links`), 'utf8')).toBe('\n');
+    expect(existsSync(cache)).toBe(place === 'cache');
+  },
+);
+
+test('names the version of Node.js that it needs, in one line', () => {
+  const run = (version: string) => {
+    const preload = `data:text/javascript,Object.defineProperty(process.versions, 'node', { value: '${version}' })`;
+    return spawnSync(process.execPath, ['--import', preload, MAIN, '--version'], { encoding: 'utf8' });
+  };
+  for (const version of ['20.19.0', '26.9.1'])
+    expect(run(version)).toMatchObject({
+      status: 1,
+      stdout: '',
+      stderr: `quorate: needs Node.js 26.15 or newer, but this is ${version}\n`,
+    });
+  for (const version of ['26.15.0', '27.0.0']) expect(run(version).status).toBe(0);
+});
+
+// pnpm fails on a dependency that has one.
+test('leaves no library with an install script to the package manager', () => {
+  const packages = Object.entries<Record<string, unknown>>(JSON.parse(read('npm-shrinkwrap.json')).packages);
+  const withScript = packages.filter(([, { hasInstallScript }]) => hasInstallScript).map(([path]) => path);
+  expect(withScript).toContain('node_modules/classic-level');
+  return expect(filesOf('quorate')).resolves.toEqual(
+    expect.arrayContaining(withScript.map((path) => `${path}/package.json`)),
+  );
 });
 
 test.for(['does not load on', 'has not been built for'])(
@@ -176,12 +228,12 @@ test.for(['does not load on', 'has not been built for'])(
     const { copy, binary } = packageForAnotherSystem(problem);
     if (problem.includes('built')) rmSync(binary);
     const start = (...args: string[]): Child => {
-      const env = cleanEnvironment({ QUORATE_LEVELDB: '' });
+      const env = cleanEnvironment({ QUORATE_LEVELDB: '', CXX: 'missing-compiler' });
       const child = new Child(process.execPath, [join(copy, 'dist/kv/cli/main.js'), ...args], { cwd: copy, env });
       onTestFinished(async () => void (await child.end()));
       return child;
     };
-    const advice = new RegExp(`${problem} this system.*C\\+\\+ compiler.*node "${copy}/dist/leveldb/compile.js"`);
+    const advice = new RegExp(`${problem} this system.*found no C\\+\\+ compiler.*install one`);
     const port = await freePortWith(DEV_OFFSETS);
     const listen = [`--listen-http=127.0.0.1:${port}`, `--listen-peer=127.0.0.1:${port + 100}`];
     const node = start('node', '--id=n1', '--data-dir=data', `--join=127.0.0.1:${port + 101}`, ...listen);
@@ -197,7 +249,7 @@ test.for(['does not load on', 'has not been built for'])(
 test('runs a node on the published LevelDB if told to, and says so', async (context) => {
   needsPatchedLevelDb(context);
   const { copy } = packageForAnotherSystem('unloadable');
-  const environment = { QUORATE_DEV_CHILD: '0', QUORATE_LEVELDB: 'published' };
+  const environment = { QUORATE_DEV_CHILD: '0', QUORATE_LEVELDB: 'published', CXX: 'missing-compiler' };
   const launch = (id: string) =>
     id === 'n2'
       ? { main: join(copy, 'dist/kv/cli/main.js'), environment }

@@ -4,6 +4,7 @@
  * because loading an ES module starts libuv's thread pool, whose size is fixed from then on. As PID 1, it also does
  * the work of an init process.
  */
+import manifest from '../../../package.json' with { type: 'json' };
 import { exitOnUnhandledSignals, runAsInit } from './node/pid-1.ts';
 import { tuneRuntime } from './node/runtime-flags.ts';
 
@@ -20,7 +21,13 @@ function removeFetch(): void {
   for (const name of ['fetch', 'FormData', 'Request', 'Response']) Reflect.deleteProperty(globalThis, name);
 }
 
-if (command === 'node' && process.pid === 1) {
+const oldestNode = manifest.engines.node.replace('>=', '');
+const rankOf = (version: string): number => 1_000 * Number.parseInt(version, 10) + Number(version.split('.')[1]);
+
+if (rankOf(process.versions.node) < rankOf(oldestNode)) {
+  console.error(`quorate: needs Node.js ${oldestNode} or newer, but this is ${process.versions.node}`);
+  process.exitCode = 1;
+} else if (command === 'node' && process.pid === 1) {
   runAsInit();
 } else {
   if (command === 'node') tuneRuntime();

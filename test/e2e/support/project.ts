@@ -1,6 +1,6 @@
 /** An empty application directory outside the repository, into which tests install packed packages. */
 import { execFile, execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
@@ -32,13 +32,15 @@ export class Project {
     return this.path(`release/${name}-${root.version}.tgz`);
   }
 
-  /** Installs without a registry: unpacks the package and links only the dependencies that it declares. */
+  /** Installs without a registry: unpacks the package and links only the declared dependencies that it does not contain. */
   install(name: string): void {
     const target = this.path('node_modules', name);
     mkdirSync(target, { recursive: true });
     execFileSync('tar', ['-xzf', this.tarball(name), '-C', target, '--strip-components=1']);
     const { dependencies } = JSON.parse(readFileSync(join(target, 'package.json'), 'utf8'));
-    for (const dependency of Object.keys(dependencies)) this.link(dependency, join(name, 'node_modules', dependency));
+    for (const dependency of Object.keys(dependencies))
+      if (!existsSync(join(target, 'node_modules', dependency)))
+        this.link(dependency, join(name, 'node_modules', dependency));
   }
 
   /** Links a package from the repository's `node_modules` to `path` in the project's. */

@@ -41,7 +41,7 @@ export const devCommand = (yargs: Argv<GlobalOptions>) =>
       };
       const { runDev } = await import('../dev/run-dev.ts');
       // The nodes have the same files and environment, and so select the same build.
-      const { levelBuild } = await import('../../storage/engine/index.ts');
-      await runDev({ ...options, unpatchedReason: levelBuild().reason });
+      const { provideLevelBuild } = await import('../../storage/engine/index.ts');
+      await runDev({ ...options, unpatchedReason: (await provideLevelBuild()).reason });
     },
   );

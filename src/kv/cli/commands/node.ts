@@ -11,9 +11,9 @@ import { renderTable } from '../render/table.ts';
 
 /** The published LevelDB serves damaged data as if it were intact. That is acceptable only under `dev` and `chaos`. */
 async function refuseUnverifiedStorage(): Promise<void> {
-  const { isFallback, reason } = (await import('../../storage/engine/index.ts')).levelBuild();
-  if (isFallback && process.env[DEV_CHILD_VARIABLE] !== '1')
-    throw new CliError(`refusing to start without checksums on data files: ${reason}`);
+  if (process.env[DEV_CHILD_VARIABLE] === '1') return;
+  const { isFallback, reason } = await (await import('../../storage/engine/index.ts')).provideLevelBuild();
+  if (isFallback) throw new CliError(`refusing to start without checksums on data files: ${reason}`);
 }
 
 export const nodeCommand = (yargs: Argv<GlobalOptions>) =>

@@ -4,6 +4,7 @@
  */
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { Level } from 'level';
 
 export interface LevelBuild {
@@ -18,14 +19,28 @@ export interface LevelBuild {
 const load = createRequire(import.meta.url);
 /** Written by deploy/build/leveldb.ts. */
 const PATCHED = join(load.resolve('quorate/package.json'), '../dist/leveldb');
+const COMPILE = join(PATCHED, 'compile.js');
 
-/** Names the script by its path, which works for every kind of installation and whether or not npm may run scripts. */
-const ADVICE =
-  process.platform === 'win32'
-    ? 'it exists only for Linux and macOS, so use WSL or the container image'
-    : `to build it, install a C++ compiler such as g++, and run: node "${join(PATCHED, 'compile.js')}"`;
+const loadPatched = (): typeof Level => (load(join(PATCHED, 'level.cjs')) as { Level: typeof Level }).Level;
 
 let selected: LevelBuild | undefined;
+let advice = `to build it, run: node "${COMPILE}"`;
+
+/**
+ * Like `levelBuild`, but first compiles the patched build if it is wanted and does not load, which can take a minute.
+ * The package has no install script, because package managers do not run one by default.
+ */
+export async function provideLevelBuild(): Promise<LevelBuild> {
+  try {
+    if ((process.env['QUORATE_LEVELDB'] || 'patched') === 'patched') loadPatched();
+  } catch {
+    const { provideBinary } = (await import(pathToFileURL(COMPILE).href)) as { provideBinary(): Promise<void> };
+    await provideBinary().catch((error: Error) => {
+      advice = `cannot compile it: ${error.message}`;
+    });
+  }
+  return levelBuild();
+}
 
 /**
  * Returns the build of this process: the one that `QUORATE_LEVELDB` names, or else the patched build if it loads.
@@ -42,14 +57,14 @@ function select(wanted: string | undefined): LevelBuild {
     throw new Error(`QUORATE_LEVELDB: must be patched or published, not ${JSON.stringify(wanted)}`);
   }
   try {
-    return { name: 'patched', Level: (load(join(PATCHED, 'level.cjs')) as { Level: typeof Level }).Level };
+    return { name: 'patched', Level: loadPatched() };
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
-    const isMissing = code === 'MODULE_NOT_FOUND' || message.startsWith('No native build');
-    const problem = isMissing
-      ? 'has not been built for this system'
-      : `does not load on this system (${message.split('\n')[0]})`;
-    const reason = `the patched LevelDB ${problem}; ${ADVICE}`;
+    const problem =
+      code === 'MODULE_NOT_FOUND'
+        ? 'has not been built for this system'
+        : `does not load on this system (${message.split('\n')[0]})`;
+    const reason = `the patched LevelDB ${problem}; ${advice}`;
     if (wanted === 'patched') throw new Error(`QUORATE_LEVELDB is set to patched, but ${reason}`);
     return { name: 'published', Level, reason, isFallback: true };
   }
