@@ -49,7 +49,7 @@ const filesOf = async (name: string): Promise<string[]> =>
 test.each(['quorate', 'quorate-client'])('has every file that a document in %s links to', async (name) => {
   const files = await filesOf(name);
   const targets: string[] = [];
-  for (const page of files.filter((file) => file.endsWith('.md'))) {
+  for (const page of files.filter((file) => file.endsWith('.md') && !file.startsWith('node_modules/'))) {
     const text = await project.run('tar', '-xzOf', project.tarball(name), `package/${page}`);
     for (const link of text.match(/(?<=\]\(|^\[.+\]: |(?:src|href)=")[\w./@-]+(?=[#)"]|$)/gm) ?? [])
       targets.push(posix.join(posix.dirname(page), link).replace(/\/$/, ''));

@@ -1,7 +1,6 @@
 /** Connects the chaos harness to the command line: its options, signals, output and exit code. */
 import { randomInt } from 'node:crypto';
 import * as chaos from '../../chaos/index.ts';
-import { provideLevelBuild } from '../../storage/engine/index.ts';
 import { connectionOptions } from '../args/connection.ts';
 import type { GlobalOptions } from '../args/options.ts';
 import { parseDuration, parseInteger } from '../args/values.ts';
@@ -129,7 +128,6 @@ export function run(args: ChaosArgs): Promise<void> {
   const [interrupt, force] = [new AbortController(), new AbortController()];
   const work = async (): Promise<number> => {
     const options = optionsOf(args);
-    if (options.cluster.kind === 'local') await provideLevelBuild();
     let isAsking = false;
     void waitForSignal(['SIGINT', 'SIGTERM', 'SIGHUP'], () => force.abort()).then(() =>
       (isAsking ? force : interrupt).abort(),
