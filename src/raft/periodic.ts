@@ -78,7 +78,5 @@ const tickers = new WeakMap<Clock, Ticker>();
  * run at the nearest tick. If `work` returns a promise, which must not reject, the next period begins when it resolves.
  */
 export function every(clock: Clock, periodMs: number, work: Work): Timer {
-  const ticker = tickers.get(clock) ?? new Ticker(clock);
-  tickers.set(clock, ticker);
-  return ticker.add(periodMs, work);
+  return tickers.getOrInsertComputed(clock, () => new Ticker(clock)).add(periodMs, work);
 }

@@ -28,7 +28,7 @@ function listenTo(signal: AbortSignal): Set<() => void> {
 
 /**
  * Returns a controller that also aborts with any of `parents`. Abort it when done, to unsubscribe. `AbortSignal.any`
- * cannot unsubscribe, and leaks with a long-lived parent on Node 20.
+ * would need a controller beside it, and the pair costs more for each call.
  */
 export function childController(...parents: (AbortSignal | undefined)[]): AbortController {
   const child = new AbortController();

@@ -8,22 +8,17 @@ import type { NodeLogger } from '../telemetry/logger.ts';
 type StopHook = (graceful: boolean) => unknown;
 
 export class Lifecycle {
+  readonly #closed = Promise.withResolvers<void>();
   /** Rejects without waiting for the hooks, so that a process can exit even if a failed disk blocks them. */
-  readonly closed: Promise<void>;
+  readonly closed: Promise<void> = this.#closed.promise;
   readonly #log: NodeLogger;
   readonly #hooks: StopHook[] = [];
-  #resolveClosed!: () => void;
-  #rejectClosed!: (error: unknown) => void;
   #started = false;
   #failure: Error | null = null;
   #stopping: Promise<void> | null = null;
 
   constructor(log: NodeLogger) {
     this.#log = log;
-    this.closed = new Promise((resolve, reject) => {
-      this.#resolveClosed = resolve;
-      this.#rejectClosed = reject;
-    });
     // Observing `closed` is optional.
     this.closed.catch(() => undefined);
   }
@@ -54,7 +49,7 @@ export class Lifecycle {
     else if (isOutOfDescriptors(error)) this.#log.error({ err: error }, 'out of file descriptors; reopening the node');
     else if (isDiskFull(error)) this.#log.error({ err: error }, 'disk full; reopening the node');
     else this.#log.fatal({ err: error }, 'fatal error; stopping the node');
-    this.#rejectClosed(error);
+    this.#closed.reject(error);
     // Deferred, because the caller is one of the components that the hooks close.
     if (this.#started) queueMicrotask(() => void this.stop().catch(() => undefined));
   }
@@ -70,11 +65,11 @@ export class Lifecycle {
     if (graceful) this.#log.info({}, 'node stopping');
     const errors = await this.#runHooks();
     if (graceful && errors.length > 0) {
-      this.#rejectClosed(errors[0]);
+      this.#closed.reject(errors[0]);
       throw errors[0];
     }
     this.#log.info({}, 'node stopped');
-    this.#resolveClosed();
+    this.#closed.resolve();
   }
 
   /** Runs every hook even if some fail, and returns their errors. */

@@ -199,15 +199,11 @@ export async function openNodeContext(
     return setup.budget && { resources: setup.budget.resources, retired };
   });
   const proposalClocks = new Map<GroupId, ProposalClock>();
-  const proposalClockOf = (group: GroupId): ProposalClock => {
-    let proposalClock = proposalClocks.get(group);
-    if (proposalClock === undefined) {
+  const proposalClockOf = (group: GroupId): ProposalClock =>
+    proposalClocks.getOrInsertComputed(group, () => {
       const members = group === CONTROLLER_GROUP ? controllerNodes : () => maps.membersOf(group);
-      proposalClock = new ProposalClock(clusterClock, members);
-      proposalClocks.set(group, proposalClock);
-    }
-    return proposalClock;
-  };
+      return new ProposalClock(clusterClock, members);
+    });
   return {
     self,
     clock,

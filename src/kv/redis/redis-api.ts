@@ -89,7 +89,7 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
         used_cpu_sys: cpu.system / 1e6,
         used_cpu_user: cpu.user / 1e6,
         total_connections_received: accepted,
-        total_commands_processed: [...services.commandCounts.values()].reduce((a, b) => a + b),
+        total_commands_processed: services.commandCounts.values().reduce((a, b) => a + b),
       };
     }),
   };

@@ -2,7 +2,7 @@
  * Locks the log directory against other processes. Only a kernel lock is released on a crash and immune to pid reuse.
  * Node has no API for one, so this opens an empty LevelDB database, which takes an fcntl lock.
  */
-import { mkdtemp, rm, symlink } from 'node:fs/promises';
+import { mkdtempDisposable, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { ClassicLevel } from 'classic-level';
@@ -42,15 +42,13 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
  */
 async function lockFromElsewhere(directory: string, path: string, cause: unknown): Promise<DirectoryLock> {
   for (const parent of [tmpdir(), '/dev/shm']) {
-    const temporary = await mkdtemp(join(parent, 'quorate-lock-')).catch(() => null);
+    await using temporary = await mkdtempDisposable(join(parent, 'quorate-lock-')).catch(() => null);
     if (temporary === null) continue;
     try {
-      await symlink(resolve(path, 'LOCK'), join(temporary, 'LOCK'));
-      return await open(temporary);
+      await symlink(resolve(path, 'LOCK'), join(temporary.path, 'LOCK'));
+      return await open(temporary.path);
     } catch (error) {
       throwIfLocked(directory, error);
-    } finally {
-      await rm(temporary, { recursive: true, force: true });
     }
   }
   throw new Error(`cannot lock the log in ${directory}: ${causeOf(cause)}`, { cause });

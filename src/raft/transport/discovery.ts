@@ -22,8 +22,9 @@ import { PeerCertificate, tlsProblem } from './peer-tls.ts';
 import { dial } from './tcp-sockets.ts';
 
 export class Discovery {
+  readonly #result = Promise.withResolvers<DiscoveredNode | null>();
   /** The node found, or null on a timeout, rejection or protocol error. Never rejects. */
-  readonly result: Promise<DiscoveredNode | null>;
+  readonly result: Promise<DiscoveredNode | null> = this.#result.promise;
   readonly #context: LinkContext;
   readonly #address: string;
   readonly #tried = new Set<string>();
@@ -31,15 +32,11 @@ export class Discovery {
   #fallback: DiscoveredNode | null = null;
   #socket: Socket | null = null;
   #deadline: Timer | null = null;
-  #resolve: (found: DiscoveredNode | null) => void = () => {};
 
   /** Starts connecting immediately. */
   constructor(context: LinkContext, address: string) {
     this.#context = context;
     this.#address = address;
-    this.result = new Promise((resolve) => {
-      this.#resolve = resolve;
-    });
     this.#dial();
   }
 
@@ -128,7 +125,7 @@ export class Discovery {
     const socket = this.#socket;
     this.#socket = null;
     socket?.destroy();
-    this.#resolve(found ?? this.#fallback);
+    this.#result.resolve(found ?? this.#fallback);
   }
 
   #report(name: TransportEvent['name'], reason: string, node: string | null = null): void {

@@ -40,9 +40,7 @@ class RebalancePlanner {
   }
 
   #ownedBy(shard: GroupId): Set<number> {
-    const slots = this.#owned.get(shard) ?? new Set();
-    this.#owned.set(shard, slots);
-    return slots;
+    return this.#owned.getOrInsert(shard, new Set());
   }
 
   /** Relieves each overloaded shard as far as possible. Returns false if nothing moved. */

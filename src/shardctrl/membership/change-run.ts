@@ -136,8 +136,7 @@ export class ChangeRun implements StallListener {
     for (const { node, replica } of change.givenUp === null ? addedMembers(change) : []) {
       const progress = learners.find(({ id }) => id === replica);
       if (progress === undefined) continue;
-      const monitor = this.#monitors.get(replica) ?? new LearnerMonitor();
-      this.#monitors.set(replica, monitor);
+      const monitor = this.#monitors.getOrInsertComputed(replica, () => new LearnerMonitor());
       monitor.record(progress, term, clock.monotonicMs());
       if (monitor.isLagging(settings.learnerTimeoutMs)) lagging.push(node);
     }

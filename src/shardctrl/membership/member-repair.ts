@@ -101,12 +101,8 @@ export function isQuiescent(view: RepairView): boolean {
 
 /** Caches a liveness lookup for one pass over all groups, which may repeat it thousands of times. */
 export function memoizeByNode<T>(lookup: (node: NodeId) => T): (node: NodeId) => T {
-  const cache = new Map<NodeId, { readonly value: T }>();
-  return (node) => {
-    const known = cache.get(node) ?? { value: lookup(node) };
-    cache.set(node, known);
-    return known.value;
-  };
+  const cache = new Map<NodeId, T>();
+  return (node) => cache.getOrInsertComputed(node, lookup);
 }
 
 /** Draining nodes that have no replicas left in the map. */

@@ -40,8 +40,6 @@ export class SpaceBackoff {
 
   #waitOf(group: GroupId, node: NodeId): Wait {
     const key = `${group} ${node}`;
-    const wait = this.#waits.get(key) ?? { failures: 0, failedMs: -Infinity, untilMs: -Infinity };
-    this.#waits.set(key, wait);
-    return wait;
+    return this.#waits.getOrInsert(key, { failures: 0, failedMs: -Infinity, untilMs: -Infinity });
   }
 }

@@ -120,7 +120,7 @@ export function toleranceWarnings(map: ShardMap, draft: Pick<PlanDraft, 'newShar
       .map((domain) => `${after[domain]} ${domain}${after[domain] === 1 ? '' : 's'} instead of ${before[domain]}`);
     if (losses.length === 0) continue;
     const loss = `${losses.join(', and of ')}, with ${nodes.length} replicas`;
-    shardsByLoss.set(loss, [...(shardsByLoss.get(loss) ?? []), shard]);
+    shardsByLoss.getOrInsert(loss, []).push(shard);
   }
   return [...shardsByLoss].map(([loss, shards]) => {
     const more = shards.length > MAX_NAMED_SHARDS ? ` and ${shards.length - MAX_NAMED_SHARDS} more` : '';

@@ -45,7 +45,7 @@ export class BatchContext implements StallListener {
 
   /** How long the latest commits at the source and at the destination took together, as seen from the driver. */
   get commitsMs(): number {
-    return [...this.#latestCommitMs.values()].reduce((sum, tookMs) => sum + tookMs, 0);
+    return this.#latestCommitMs.values().reduce((sum, tookMs) => sum + tookMs, 0);
   }
 
   /** Shortens `limit` so that it ends within `delayMs`. */

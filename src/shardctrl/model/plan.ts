@@ -313,9 +313,7 @@ export function groupMoves(transfers: Iterable<{ slot: number; from: GroupId; to
   const pairs = new Map<string, { from: GroupId; to: GroupId; slots: number[] }>();
   for (const { slot, from, to } of transfers) {
     const key = `${from} ${to}`;
-    const pair = pairs.get(key) ?? { from, to, slots: [] };
-    pairs.set(key, pair);
-    pair.slots.push(slot);
+    pairs.getOrInsert(key, { from, to, slots: [] }).slots.push(slot);
   }
   return [...pairs.values()]
     .map(({ from, to, slots }) => ({ from, to, slots: slotsOf(slots) }))

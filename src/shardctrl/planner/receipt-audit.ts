@@ -132,13 +132,10 @@ export class ReceiptAudit {
     report: (detail: string) => void,
   ): void {
     const { freezeIndex, installIndex, revision, freezeClockMs } = receipt;
-    const freezes = this.#freezes.get(from) ?? [];
-    freezes.push({ number, index: freezeIndex, revision, clockMs: freezeClockMs });
-    this.#freezes.set(from, freezes);
-    const installs = this.#installs.get(to) ?? new Set();
+    this.#freezes.getOrInsert(from, []).push({ number, index: freezeIndex, revision, clockMs: freezeClockMs });
+    const installs = this.#installs.getOrInsert(to, new Set());
     if (installs.has(installIndex)) report(`duplicate install index ${installIndex} in ${shardName(to)}`);
     installs.add(installIndex);
-    this.#installs.set(to, installs);
     this.#highestIndexes.set(from, Math.max(this.#highestIndexes.get(from) ?? 0, freezeIndex));
     this.#highestIndexes.set(to, Math.max(this.#highestIndexes.get(to) ?? 0, installIndex));
   }

@@ -207,7 +207,7 @@ class SizePlan {
   moveSingleSlots(): void {
     const sources = new Map(this.#sources.map((source) => [source, this.#bySize(source.slots)]));
     while (sources.size > 0 && this.#destinations.length > 0) {
-      const from = [...sources.keys()].reduce((a, b) => (b.surplus > a.surplus ? b : a));
+      const from = sources.keys().reduce((a, b) => (b.surplus > a.surplus ? b : a));
       const to = this.#destinations.reduce((a, b) => (b.surplus < a.surplus ? b : a));
       const even = from.surplus <= this.#averageSize && -to.surplus <= this.#averageSize;
       if (even || from.surplus <= 0 || to.surplus >= 0) return;

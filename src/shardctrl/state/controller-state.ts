@@ -131,9 +131,7 @@ export class ControllerState {
       }
       case RowKind.Move: {
         const plan = key.readUIntBE(1, 6);
-        const list = moves.get(plan) ?? [];
-        list.push(value as PlanMove);
-        moves.set(plan, list);
+        moves.getOrInsert(plan, []).push(value as PlanMove);
         break;
       }
       case RowKind.Batch:

@@ -110,8 +110,7 @@ test('list follows cursors through empty pages and decodes both encodings', asyn
     { items: [{ ...item('/w==', 'base64', ''), expires_in: 5 }] },
   ];
   const { client, sent } = fixture((_, index) => json(200, pages[index]));
-  const keys = [];
-  for await (const key of client.list({ prefix: Buffer.from([0xff, 0x20]), pageSize: 1 })) keys.push(key);
+  const keys = await Array.fromAsync(client.list({ prefix: Buffer.from([0xff, 0x20]), pageSize: 1 }));
   expect(keys).toEqual([
     {
       key: Buffer.from('a'),

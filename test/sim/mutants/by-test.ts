@@ -1,12 +1,12 @@
 /** Checks that a test catches a mutant. */
 import { createVitest, type Vite } from 'vitest/node';
-import { escapeRegExp, isCrash, mutatedFile, ROOT, type TestedMutant } from './mutant.ts';
+import { isCrash, mutatedFile, ROOT, type TestedMutant } from './mutant.ts';
 
 /** Runs the tests that have the title, and returns their errors. Throws if none ran, as after a failed import. */
 async function errorsOf([file, title]: TestedMutant['test'], plugins: Vite.Plugin[]): Promise<string[]> {
   // The cache is keyed by the file on disk, so it would hide the mutant or leak it into later runs.
   const fsModuleCache = plugins.length === 0;
-  const options = { root: ROOT, watch: false, reporters: [{}], testNamePattern: escapeRegExp(title), fsModuleCache };
+  const options = { root: ROOT, watch: false, reporters: [{}], testNamePattern: RegExp.escape(title), fsModuleCache };
   // The default mode divides the files into projects, which would not get the plugins.
   const vitest = await createVitest('test', { ...options, mode: 'mutant' }, { plugins });
   const { testModules } = await vitest.start([file]).finally(() => vitest.close());

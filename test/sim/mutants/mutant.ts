@@ -37,11 +37,9 @@ export type Mutant = SimulatedMutant | TestedMutant;
 
 export const ROOT = resolve(import.meta.dirname, '../../..');
 
-export const escapeRegExp = (text: string): string => text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&');
-
 /** Returns the source with the snippet replaced. Throws unless it matches exactly once. */
 export function mutate(source: string, { find, replace }: Pick<Mutant, 'find' | 'replace'>): string {
-  const pattern = escapeRegExp(find).replace(/\s+/g, '\\s+');
+  const pattern = find.split(/\s+/).map(RegExp.escape).join('\\s+');
   const parts = source.split(new RegExp(pattern));
   if (parts.length !== 2) throw new Error(`expected 1 match, found ${parts.length - 1}: ${find}`);
   return parts.join(replace);

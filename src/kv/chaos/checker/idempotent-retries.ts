@@ -15,8 +15,7 @@ export function mergeRetries(operations: readonly Operation[]): MergeResult {
   const attempts = new Map<string, Operation[]>();
   for (const operation of operations) {
     if (operation.idempotencyKey === null) single.push(operation);
-    else if (!attempts.has(operation.idempotencyKey)) attempts.set(operation.idempotencyKey, [operation]);
-    else attempts.get(operation.idempotencyKey)!.push(operation);
+    else attempts.getOrInsert(operation.idempotencyKey, []).push(operation);
   }
   for (const [idempotencyKey, tries] of attempts) {
     const joined = mergeAttempts(tries);

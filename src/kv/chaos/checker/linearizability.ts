@@ -69,13 +69,8 @@ export function checkLinearizable<State>(
 
 /** Groups the non-failed operations by key. Keys are sorted, and operations are in call order. */
 export function groupByKey(history: readonly Operation[]): Map<string, Operation[]> {
-  const keys = new Map<string, Operation[]>();
-  for (const operation of history) {
-    if (operation.outcome.kind === 'failed') continue;
-    const operations = keys.get(operation.key);
-    if (operations === undefined) keys.set(operation.key, [operation]);
-    else operations.push(operation);
-  }
+  const candidates = history.filter(({ outcome }) => outcome.kind !== 'failed');
+  const keys = Map.groupBy(candidates, ({ key }) => key);
   for (const operations of keys.values()) operations.sort((a, b) => a.call - b.call || a.id - b.id);
   return new Map([...keys].sort(([a], [b]) => (a < b ? -1 : 1)));
 }

@@ -61,8 +61,7 @@ function factOf(operation: Operation): Fact[] {
 function checkValues(key: string, facts: readonly Fact[]): RevisionResult {
   const known = new Map<number, { value?: Fact; write?: Fact }>();
   for (const fact of facts) {
-    const others = known.get(fact.revision) ?? {};
-    known.set(fact.revision, others);
+    const others = known.getOrInsert(fact.revision, {});
     if (fact.wrote && others.write !== undefined) {
       return violation(key, `two writes have revision ${fact.revision}`, [others.write.operation, fact.operation]);
     }

@@ -15,9 +15,7 @@ export function checkScanFreshness<S extends Scan>(
   for (const { items } of scans) for (const { key } of items) if (!keys.has(key)) keys.set(key, new KeyHistory());
   for (const operation of operations) {
     if (!MAY_WRITE.has(operation.outcome.kind)) continue;
-    const known = keys.get(operation.key) ?? new KeyHistory();
-    keys.set(operation.key, known);
-    known.writes.push(operation);
+    keys.getOrInsertComputed(operation.key, () => new KeyHistory()).writes.push(operation);
   }
   return [...scans]
     .sort((a, b) => a.call - b.call)

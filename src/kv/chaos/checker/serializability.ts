@@ -95,9 +95,8 @@ function groupByKey(history: readonly Transaction[]): Map<string, Transaction[]>
   const byKey = new Map<string, Transaction[]>();
   for (const txn of history) {
     for (const { key } of [...txn.reads, ...txn.writes]) {
-      const transactions = byKey.get(key);
-      if (transactions === undefined) byKey.set(key, [txn]);
-      else if (transactions.at(-1) !== txn) transactions.push(txn);
+      const transactions = byKey.getOrInsert(key, []);
+      if (transactions.at(-1) !== txn) transactions.push(txn);
     }
   }
   return byKey;
@@ -166,8 +165,7 @@ function checkUnobservedVersions(
 
 function addEdge(graph: Graph, from: Vertex | undefined, to: Vertex | undefined, reason: string): void {
   if (from === undefined || to === undefined || from === to) return;
-  if (!graph.has(from)) graph.set(from, []);
-  graph.get(from)!.push({ to, reason });
+  graph.getOrInsert(from, []).push({ to, reason });
 }
 
 function addDependencies(graph: Graph, key: string, versions: readonly Version[]): void {

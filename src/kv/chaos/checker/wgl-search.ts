@@ -84,15 +84,8 @@ export class WglSearch<State> {
       names.set(signature, known);
       return known;
     });
-    const groups = new Map<string, Task[]>();
-    for (const task of byCall) {
-      if (task.op.return !== null) continue;
-      const signature = signatureOf(task);
-      const group = groups.get(signature);
-      if (group === undefined) groups.set(signature, [task]);
-      else group.push(task);
-    }
-    this.#groups = [...groups.values()];
+    const unfinished = byCall.filter(({ op }) => op.return === null);
+    this.#groups = [...Map.groupBy(unfinished, (task) => signatureOf(task)).values()];
     this.#used = this.#groups.map(() => 0);
     this.#pending = new PendingSet(this.#definite);
     this.#ranks = this.#definite.flatMap(({ rank }) => (rank === null ? [] : [rank])).sort((a, b) => a - b);

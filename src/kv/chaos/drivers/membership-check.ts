@@ -73,8 +73,7 @@ const unknownMembers = (group: string, nodes: readonly string[], view: ClusterVi
 export function mergeReports(all: readonly (MembershipProblems & { readonly by: string })[]): MembershipProblems {
   const once = (problems: (each: MembershipProblems) => readonly string[]): string[] => {
     const by = new Map<string, string[]>();
-    for (const each of all)
-      for (const problem of problems(each)) by.set(problem, [...(by.get(problem) ?? []), each.by]);
+    for (const each of all) for (const problem of problems(each)) by.getOrInsert(problem, []).push(each.by);
     return [...by].map(([problem, nodes]) => `${problem} (by ${nodes.join(', ')})`);
   };
   return {

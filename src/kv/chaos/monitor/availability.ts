@@ -28,12 +28,7 @@ export const largest = (numbers: readonly number[], min = 0): number =>
   numbers.reduce((max, each) => Math.max(max, each), min);
 
 const byShard = (samples: readonly Sample[]): Map<string, Sample[]> => {
-  const shards = new Map<string, Sample[]>();
-  for (const sample of samples) {
-    const known = shards.get(sample.shard);
-    if (known === undefined) shards.set(sample.shard, [sample]);
-    else known.push(sample);
-  }
+  const shards = Map.groupBy(samples, ({ shard }) => shard);
   return new Map([...shards].sort(([a], [b]) => a.localeCompare(b, 'en', { numeric: true })));
 };
 

@@ -5,10 +5,8 @@ export class Mutex {
   /** Resolves to the function that releases the mutex. */
   acquire(): Promise<() => void> {
     const previous = this.#last;
-    let release: () => void;
-    this.#last = new Promise((resolve) => {
-      release = resolve;
-    });
+    const { promise, resolve: release } = Promise.withResolvers<void>();
+    this.#last = promise;
     return previous.then(() => release);
   }
 

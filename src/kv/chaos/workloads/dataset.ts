@@ -148,8 +148,7 @@ function checker(env: CheckEnvironment): Checker {
       const input = logged.input as Input;
       if (input.kind === 'load') load = logged;
       if (input.kind === 'write' && outcome !== 'rejected') {
-        const known = writes.get(input.index) ?? { unknown: [] };
-        writes.set(input.index, known);
+        const known = writes.getOrInsert(input.index, { unknown: [] });
         if (outcome === 'unknown') known.unknown.push(logged as Write);
         else known.last = logged as Write;
       }

@@ -159,8 +159,7 @@ function checker(env: CheckEnvironment): Checker {
       checkErrorCode(env, logged);
       const current = logged as RetryCall;
       const { kind, request: id } = current.input!;
-      const request = requests.get(id) ?? { first: current, mayBeApplied: false };
-      requests.set(id, request);
+      const request = requests.getOrInsert(id, { first: current, mayBeApplied: false });
       request.mayBeApplied ||= kind === 'send' && current.outcome !== 'rejected';
       const states = current.result;
       if (states === undefined) return;

@@ -130,7 +130,7 @@ function watch(env: Environment): WorkloadRun {
     async finish(client) {
       required(await write(client, keys, LAST_VALUE));
       const deadlineMs = env.now() + CATCH_UP_MS;
-      const isBehind = (): boolean => [...finalEvents.values()].some((received) => received < keys.length);
+      const isBehind = (): boolean => finalEvents.values().some((received) => received < keys.length);
       while (isBehind() && env.now() < deadlineMs) await env.sleep(50);
     },
   };
@@ -167,7 +167,7 @@ export function watchChecker(env: CheckEnvironment): Checker {
   const idOf = (key: string, value: string | null): string => `${key} = ${value}`;
 
   function addWatcher(number: number, startMs: number): Watcher {
-    const lateStartMs = [...watchers.values()].some(({ hasExpired }) => hasExpired) ? startMs : null;
+    const lateStartMs = watchers.values().some(({ hasExpired }) => hasExpired) ? startMs : null;
     const watcher = { number, events: [], latest: new Map(), lateStartMs, hasExpired: false, hasFailed: false };
     watchers.set(number, watcher);
     return watcher;
@@ -216,7 +216,7 @@ export function watchChecker(env: CheckEnvironment): Checker {
       fail(watcher, `${describe(event)} was never committed`, [rejected.get(id), event.call]);
       return;
     }
-    const missed = [...missing.values()].find((write) => mustHaveSeen(watcher, write));
+    const missed = missing.values().find((write) => mustHaveSeen(watcher, write));
     if (missed === undefined) return;
     const ofKey = watcher.events.filter(({ key }) => key === missed.key);
     const before = ofKey.findLast(({ revision }) => Number(revision) < Number(missed.revision));

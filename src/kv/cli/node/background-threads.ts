@@ -2,7 +2,7 @@
  * Finds V8's workers and LevelDB's compaction thread, which no throttle reaches, and lowers their priority. They belong
  * to the whole process, so a cluster that an application embeds leaves them alone. See docs/design/storage.md.
  */
-import { lstatSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { lstatSync, mkdtempDisposableSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ClassicLevel } from 'classic-level';
@@ -28,17 +28,13 @@ function removeAbandoned(parent: string): void {
 /** LevelDB starts one thread for all databases at its first compaction. This causes one, and returns the new thread. */
 async function startCompactionThread(parent: string): Promise<number | undefined> {
   removeAbandoned(parent);
-  const directory = mkdtempSync(join(parent, TEMPORARY_PREFIX));
-  try {
-    const db = new (levelBuild().Level)(directory) as ClassicLevel;
-    await db.open();
-    const before = threadIds();
-    await db.compactRange('', '').finally(() => db.close());
-    const started = threadIds().filter((id) => !before.includes(id));
-    return started.length === 1 ? started[0] : undefined;
-  } finally {
-    rmSync(directory, { recursive: true });
-  }
+  using directory = mkdtempDisposableSync(join(parent, TEMPORARY_PREFIX));
+  const db = new (levelBuild().Level)(directory.path) as ClassicLevel;
+  await db.open();
+  const before = threadIds();
+  await db.compactRange('', '').finally(() => db.close());
+  const started = threadIds().filter((id) => !before.includes(id));
+  return started.length === 1 ? started[0] : undefined;
 }
 
 /** Call before the node starts. Rejects if `/proc` or a temporary directory is unavailable. */

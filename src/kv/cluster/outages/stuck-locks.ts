@@ -141,10 +141,6 @@ export class StuckLocks {
       if (end === undefined) this.#byName.set(name, { ...lockKey(Buffer.from(name, 'latin1')), home });
       else this.#ranges.push({ start: name, end, home, shard: shard! });
     }
-    this.#bySlot = new Map();
-    for (const lock of this.#byName.values()) {
-      if (!this.#bySlot.has(lock.slot)) this.#bySlot.set(lock.slot, []);
-      this.#bySlot.get(lock.slot)!.push(lock);
-    }
+    this.#bySlot = Map.groupBy(this.#byName.values(), ({ slot }) => slot);
   }
 }

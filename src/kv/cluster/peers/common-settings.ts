@@ -45,8 +45,7 @@ export class CommonSettings {
       const heartbeat = this.#liveness.lastHeartbeat(node);
       const values = node === this.#self || heartbeat?.settingsChecksum === checksum ? local : heartbeat?.settings;
       for (const [setting, value] of Object.entries(values ?? {})) {
-        const nodesByValue = bySetting.get(setting) ?? new Map<string, NodeId[]>();
-        bySetting.set(setting, nodesByValue.set(value, [...(nodesByValue.get(value) ?? []), node]));
+        bySetting.getOrInsert(setting, new Map()).getOrInsert(value, []).push(node);
       }
     }
     return [...bySetting].flatMap(([setting, nodesByValue]) =>

@@ -280,8 +280,7 @@ export class NodeHealth {
       const cause = maps.isActive(group) ? this.#replicaCause(group) : null;
       // A disk problem already explains why the replicas are behind.
       if (cause === null || (disk !== null && cause !== 'replica_failed')) continue;
-      if (!byCause.has(cause)) byCause.set(cause, []);
-      byCause.get(cause)!.push(group);
+      byCause.getOrInsert(cause, []).push(group);
     }
     const ofReplicas = [...byCause.keys()].sort().map((cause) => ({ cause, groups: byCause.get(cause)! }));
     return disk === null ? ofReplicas : [{ cause: disk, groups: null }, ...ofReplicas];
@@ -315,8 +314,7 @@ export class NodeHealth {
       this.#progress.delete(replica);
       return null;
     }
-    const progress = this.#progress.get(replica) ?? { mark: 0, markedMs: nowMs, isLagging: false, ledMs: nowMs };
-    this.#progress.set(replica, progress);
+    const progress = this.#progress.getOrInsert(replica, { mark: 0, markedMs: nowMs, isLagging: false, ledMs: nowMs });
     this.#updateLag(replica, progress);
     const hasLeader = this.knowsLeader(group);
     if (hasLeader || !this.#isLedElsewhere(group)) progress.ledMs = nowMs;

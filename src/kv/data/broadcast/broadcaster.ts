@@ -45,8 +45,7 @@ export class Broadcaster implements MessageBus {
     let left = nodes.length * messages.length;
     return new Promise((resolve) => {
       for (const node of nodes) {
-        const link = this.#links.get(node) ?? new MessageLink(node, this.#options);
-        this.#links.set(node, link);
+        const link = this.#links.getOrInsertComputed(node, () => new MessageLink(node, this.#options));
         link.send(messages, client, (index, count) => {
           receivers[index]! += count;
           if (--left === 0) resolve(ok(receivers));

@@ -64,8 +64,7 @@ export class LeaseExpiry {
 
   #observe(replica: Replica): Outages {
     const { clock, heartbeatMs } = this.#options;
-    const outages = this.#outages.get(replica) ?? new Outages(OUTAGE_HEARTBEATS * heartbeatMs);
-    this.#outages.set(replica, outages);
+    const outages = this.#outages.getOrInsertComputed(replica, () => new Outages(OUTAGE_HEARTBEATS * heartbeatMs));
     outages.observe(clock.monotonicMs(), replica, kvMachineOf(replica).servedSlots());
     return outages;
   }

@@ -70,9 +70,7 @@ function membersByLease(ops: readonly TxnOp[]): Map<string, LeaseMember[]> {
   const byLease = new Map<string, LeaseMember[]>();
   for (const op of ops) {
     if (!joinsLease(op)) continue;
-    const members = byLease.get(op.lease) ?? [];
-    byLease.set(op.lease, members);
-    members.push({ key: asBuffer(op.key), isLock: OP_TRAITS[op.kind].isLock });
+    byLease.getOrInsert(op.lease, []).push({ key: asBuffer(op.key), isLock: OP_TRAITS[op.kind].isLock });
   }
   return byLease;
 }

@@ -53,8 +53,7 @@ export class Finisher {
    */
   commit(id: TxnId, decision: Decision, span?: Span): boolean {
     const { remote, maps, failed } = this.#options;
-    const deliveries = this.#deliveries.get(decision) ?? new Map<GroupId, Delivery>();
-    this.#deliveries.set(decision, deliveries);
+    const deliveries = this.#deliveries.getOrInsert(decision, new Map());
     const missing = decision.participants.filter(
       ([shard]) => deliveries.get(shard) !== 'confirmed' && !maps.retired.includes(shard),
     );

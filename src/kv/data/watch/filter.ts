@@ -32,10 +32,9 @@ export class FilterIndex<T extends { readonly filter: WatchFilter }> {
   add(watcher: T): void {
     const { filter } = watcher;
     const name = nameOf(filter);
-    const bucket = this.#buckets.get(name) ?? { filter, watchers: new Set<T>() };
+    const bucket = this.#buckets.getOrInsert(name, { filter, watchers: new Set() });
     if (bucket.watchers.size === 0) this.#count(filter, 1);
     bucket.watchers.add(watcher);
-    this.#buckets.set(name, bucket);
   }
 
   delete(watcher: T): void {

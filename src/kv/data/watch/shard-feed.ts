@@ -227,8 +227,7 @@ export class ShardFeeds {
   }
 
   subscribe(shard: GroupId, reader: Reader): ShardFeed {
-    const feed = this.#feeds.get(shard) ?? new ShardFeed(shard, this.#options);
-    this.#feeds.set(shard, feed);
+    const feed = this.#feeds.getOrInsertComputed(shard, () => new ShardFeed(shard, this.#options));
     feed.add(reader);
     return feed;
   }

@@ -75,7 +75,7 @@ export async function readCommitEvidence(
 
   const isNeeded = shards.some(({ state }) => state !== 'intact');
   const scans = new Map(isNeeded ? await Promise.all(readable.map(scan)) : []);
-  const isComplete = [...scans.values()].every((each) => each.isComplete) && !hasMovedLostWrites(shards);
+  const isComplete = scans.values().every((each) => each.isComplete) && !hasMovedLostWrites(shards);
   return { scans, isComplete, settled: new Map(settled), retired };
 }
 

@@ -26,12 +26,7 @@ const keysOf = (parts: readonly Pick<WrittenPart, 'keys'>[]): Finding['keys'] =>
 
 /** Groups parts by the name of their transaction. Each member of a shared commit is a transaction of its own. */
 function byTransaction<Part extends Pick<WrittenPart, 'member'>>(parts: readonly Part[], idOf: (part: Part) => TxnId) {
-  const groups = new Map<string, Part[]>();
-  for (const part of parts) {
-    const name = txnName(idOf(part)) + (part.member === undefined ? '' : `#${part.member}`);
-    groups.set(name, [...(groups.get(name) ?? []), part]);
-  }
-  return groups;
+  return Map.groupBy(parts, (part) => txnName(idOf(part)) + (part.member === undefined ? '' : `#${part.member}`));
 }
 
 export function planTransactions(

@@ -25,10 +25,7 @@ interface Disagreement {
 /** Returns null if all values have the same text. */
 export function findDisagreement<T>(all: readonly NodeValue<T>[], textOf: (value: T) => string): Disagreement | null {
   const byText = new Map<string, string[]>();
-  for (const { node, value } of all) {
-    const text = textOf(value);
-    byText.set(text, [...(byText.get(text) ?? []), node]);
-  }
+  for (const { node, value } of all) byText.getOrInsert(textOf(value), []).push(node);
   if (byText.size < 2) return null;
   const groups = [...byText.values()].sort((a, b) => b.length - a.length);
   const hasMajority = groups[0]!.length * 2 > all.length;

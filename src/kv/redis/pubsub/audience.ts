@@ -77,9 +77,7 @@ export class Audience {
         throw new CommandError(`ERR too many patterns: ${limit}`);
       }
       this.#complexity += glob.complexity;
-      const prefixes = this.#byPrefix.get(glob.prefix.length) ?? new Map<Bytes, Set<Topic>>();
-      prefixes.set(glob.prefix, (prefixes.get(glob.prefix) ?? new Set<Topic>()).add(topic));
-      this.#byPrefix.set(glob.prefix.length, prefixes);
+      this.#byPrefix.getOrInsert(glob.prefix.length, new Map()).getOrInsert(glob.prefix, new Set()).add(topic);
     }
     this.#topics[kind].set(name, topic);
     return topic;

@@ -18,8 +18,7 @@ export function limitMonitoring(clock: Clock): AdminMiddleware {
     const isShared = call.name === 'cluster' || (call.name === 'map' && call.input.epoch === undefined);
     if (isShared || call.principal === undefined || ADMIN_ROUTES[call.name].permission !== 'monitor') return next();
     const name = `${call.name} ${call.principal.id} ${call.principal.name}`;
-    const semaphore = semaphores.get(name) ?? new Semaphore(MAX_RUNNING, { usesTimers: true });
-    semaphores.set(name, semaphore);
+    const semaphore = semaphores.getOrInsertComputed(name, () => new Semaphore(MAX_RUNNING, { usesTimers: true }));
     const deadline = new Deadline(clock, call.timeoutMs, call.isCancelled);
     try {
       const result = await semaphore.run(name, deadline, async () => next(deadline.limit(call.timeoutMs)));

@@ -478,9 +478,7 @@ const byProgress = (a: Claim, b: Claim): number =>
   Number(a.blockedSinceMs < b.blockedSinceMs) - Number(a.blockedSinceMs > b.blockedSinceMs);
 
 function categoryOf({ claim: { share }, category: name }: PoolReservation): Category {
-  const category = share.categories.get(name) ?? new Category();
-  share.categories.set(name, category);
-  return category;
+  return share.categories.getOrInsertComputed(name, () => new Category());
 }
 
 function dropIfUnused(share: Share, name: string, category: Category): void {

@@ -67,8 +67,6 @@ export class WriteBuffers {
   }
 
   #memtableOf(owner: BufferOwner): Memtable {
-    const memtable = this.#current.get(owner) ?? { bytes: 0, snapshots: 0 };
-    this.#current.set(owner, memtable);
-    return memtable;
+    return this.#current.getOrInsert(owner, { bytes: 0, snapshots: 0 });
   }
 }

@@ -60,7 +60,7 @@ export class TrafficHistory {
   }
 
   set(node: NodeId, interval: number, traffic: Traffic): void {
-    this.#intervals.set(interval, (this.#intervals.get(interval) ?? new Map()).set(node, traffic));
+    this.#intervals.getOrInsert(interval, new Map()).set(node, traffic);
   }
 
   /** Sums an interval over all nodes. */

@@ -233,9 +233,7 @@ export class GroupTable {
   }
 
   #readOf(group: number): Extent[] {
-    const extents = this.#read.get(group) ?? [];
-    this.#read.set(group, extents);
-    return extents;
+    return this.#read.getOrInsert(group, []);
   }
 
   readonly #release = (extent: Extent): void => {

@@ -35,7 +35,7 @@ export class CatchUpReader {
     this.#served.set(this, followers.length);
     const { maxInflightBytes, maxInflightMessages } = environment.settings;
     const totalBytes = Math.min(WINDOW_BYTES, maxInflightBytes);
-    const count = [...this.#served.values()].reduce((sum, each) => sum + each);
+    const count = this.#served.values().reduce((sum, each) => sum + each);
     const windowBytes = totalBytes * Math.max(MIN_SHARE, 1 / count);
     for (const follower of followers) {
       const { id, inflightBytes, inflightMessages } = follower;

@@ -99,7 +99,7 @@ function sizeNewShards(
   const created = new Map<number | null, GroupId[]>();
   for (const { id, replicas } of shards) {
     const size = replicas <= most ? replicas : null;
-    created.set(size, [...(created.get(size) ?? []), id]);
+    created.getOrInsert(size, []).push(id);
   }
   const short = shards.find(({ replicas }) => replicas > most && replicas !== usual);
   const reason = short && `${shardName(short.id)} cannot have ${short.replicas} replicas: too few nodes are up`;

@@ -183,7 +183,7 @@ export const membersChanged = defineCommand(
 /** A shard whose split has not started follows its source. Its replicas are blank, so this needs no Raft change. */
 function moveWaitingChildren(state: ControllerState, source: GroupId, target: readonly ShardMember[]): void {
   for (const { id, splitFrom, members } of state.requireMap().shards) {
-    if (splitFrom !== source || [...state.batches.values()].some(({ to }) => to === id)) continue;
+    if (splitFrom !== source || state.batches.values().some(({ to }) => to === id)) continue;
     state.changeMap({ kind: 'members', group: id, members: ledBy(target, members[0]!.node) });
   }
 }

@@ -179,8 +179,7 @@ export function busyKeyChecker(env: CheckEnvironment): Checker {
       checkErrorCode(env, call, input?.kind === 'transaction' && input.success === 'fail' ? ['not_a_number'] : []);
       if (input?.kind === 'final read') finalRead = call;
       if (input?.kind !== 'transaction') return;
-      if (!requests.has(input.name)) requests.set(input.name, { ...input, calls: [] });
-      requests.get(input.name)!.calls.push(call);
+      requests.getOrInsert(input.name, { ...input, calls: [] }).calls.push(call);
     },
     finish() {
       if (finalRead?.result === undefined) throw new Error('invariant: the history has a final read');

@@ -81,8 +81,7 @@ export function locksChecker(env: CheckEnvironment): Checker {
 
   function observeGrant(call: Call, granted: Granted): void {
     const { key, token, calledMs } = granted;
-    const grants = grantsByKey.get(key) ?? [];
-    grantsByKey.set(key, grants);
+    const grants = grantsByKey.getOrInsert(key, []);
     const grant = { ...granted, call, highestBefore: highestUntil(grants.at(-1)) };
     const earlier = highestUntil(grants.findLast((other) => other.call.returnMs < calledMs));
     if (BigInt(token) <= BigInt(earlier?.token ?? 0))

@@ -119,14 +119,11 @@ export class LogsChecker implements Checker {
   }
 
   #place(log: string, position: number, value: string, witness: Call): void {
-    const entries = this.#logs.get(log) ?? new Map<number, Entry>();
-    this.#logs.set(log, entries);
-    const entry = entries.get(position) ?? { value, witness };
-    entries.set(position, entry);
+    const entries = this.#logs.getOrInsert(log, new Map());
+    const entry = entries.getOrInsert(position, { value, witness });
     if (entry.value !== value)
       this.#fail(`position ${position} of log ${log} has both "${entry.value}" and "${value}"`, entry.witness, witness);
-    const place = this.#places.get(value) ?? { log, position, witness };
-    this.#places.set(value, place);
+    const place = this.#places.getOrInsert(value, { log, position, witness });
     if (place.log !== log || place.position !== position)
       this.#fail(`"${value}" is at both ${place.log} ${place.position} and ${log} ${position}`, place.witness, witness);
   }
@@ -180,7 +177,7 @@ export class LogsChecker implements Checker {
   /** Checks that a log has no gap, ends at its counter, and agrees with the order of the calls in time. */
   #checkLog(log: string, counter: number): void {
     const entries = this.#logs.get(log) ?? new Map<number, Entry>();
-    const last = [...entries.keys()].reduce((a, b) => Math.max(a, b), 0);
+    const last = entries.keys().reduce((a, b) => Math.max(a, b), 0);
     if (last !== counter) {
       const violation = `the counter of log ${log} is ${counter}, but its last entry is ${last}`;
       this.#fail(violation, entries.get(last)?.witness, this.#finalRead);

@@ -89,7 +89,7 @@ export function problems(codes: readonly ErrorCode[]): Record<number, object> {
   const names = new Map<number, string[]>();
   for (const code of new Set([...COMMON_ERRORS, ...codes])) {
     const { status } = ERRORS[code];
-    names.set(status, [...(names.get(status) ?? []), `\`${code}\``]);
+    names.getOrInsert(status, []).push(`\`${code}\``);
   }
   return Object.fromEntries([...names].map(([status, list]) => [status, problem(list.join(', '))]));
 }

@@ -24,22 +24,18 @@ export interface RowSample {
 
 /** Returns the distinct rows at `count` positions. Rejects with `RangeError` if a block that it reads is corrupt. */
 export async function sampleTable(path: string, sizeBytes: number, count: number): Promise<RowSample[]> {
-  const file = await open(path);
-  try {
-    const read = ({ offset, end }: Handle): Promise<Buffer> => readAt(file, offset, end - offset);
-    const { index } = readFooter(await readAt(file, sizeBytes - FOOTER_BYTES, FOOTER_BYTES), sizeBytes);
-    const blocks = handlesIn(await read(index), index, sizeBytes);
-    const stride = (blocks.at(-1)?.end ?? 0) / count;
-    const positions = Array.from({ length: count }, (_, i) => (i + (((i + 1) * GOLDEN_RATIO) % 1)) * stride);
-    const samples: RowSample[] = [];
-    for (const block of blocks) {
-      const inside = takeBelow(positions, block.end);
-      if (inside.length > 0) samples.push(...sampleBlock(await read(block), block, inside, stride));
-    }
-    return samples;
-  } finally {
-    await file.close();
+  await using file = await open(path);
+  const read = ({ offset, end }: Handle): Promise<Buffer> => readAt(file, offset, end - offset);
+  const { index } = readFooter(await readAt(file, sizeBytes - FOOTER_BYTES, FOOTER_BYTES), sizeBytes);
+  const blocks = handlesIn(await read(index), index, sizeBytes);
+  const stride = (blocks.at(-1)?.end ?? 0) / count;
+  const positions = Array.from({ length: count }, (_, i) => (i + (((i + 1) * GOLDEN_RATIO) % 1)) * stride);
+  const samples: RowSample[] = [];
+  for (const block of blocks) {
+    const inside = takeBelow(positions, block.end);
+    if (inside.length > 0) samples.push(...sampleBlock(await read(block), block, inside, stride));
   }
+  return samples;
 }
 
 function takeBelow(ascending: number[], limit: number): number[] {

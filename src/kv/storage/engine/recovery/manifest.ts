@@ -186,10 +186,6 @@ export async function readManifest(
   if (name === undefined) throw new LevelFileError('CURRENT', 'does not name a MANIFEST');
   if (!names.includes(name)) throw new LevelFileError('CURRENT', `it names ${name}, which is missing`);
   if (name === FIRST_MANIFEST && rows === undefined) return null;
-  const file = await open(join(directory, name));
-  try {
-    return await parseManifest(name, file, earlier?.file === name ? earlier : null);
-  } finally {
-    await file.close();
-  }
+  await using file = await open(join(directory, name));
+  return await parseManifest(name, file, earlier?.file === name ? earlier : null);
 }

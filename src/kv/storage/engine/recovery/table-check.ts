@@ -65,7 +65,7 @@ export async function checkTable(table: TableFile, check: TableCheck = {}): Prom
 
 /** Yields the size of each read. Throws `RangeError` if the table is corrupt. */
 async function* checkBlocks({ path, sizeBytes }: TableFile, check: TableCheck): AsyncGenerator<number> {
-  const file = await open(path);
+  await using file = await open(path);
   // Each read overwrites the previous one. New buffers would pile up, because a check creates little other garbage.
   let buffer = Buffer.alloc(0);
   const read = async ({ offset, end }: Handle): Promise<Buffer> => {
@@ -74,28 +74,24 @@ async function* checkBlocks({ path, sizeBytes }: TableFile, check: TableCheck): 
     if (bytesRead < end - offset) throw new RangeError('it is too short');
     return buffer.subarray(0, bytesRead);
   };
-  try {
-    const { size } = await file.stat();
-    if (size !== sizeBytes) throw new RangeError(`it has ${size} bytes, the MANIFEST says ${sizeBytes}`);
-    if (check.sizeOnly) return;
-    const footer = readFooter(await read({ offset: Math.max(0, size - FOOTER_BYTES), end: size }), size);
-    for (const index of [footer.metaIndex, footer.index]) {
-      // An index lists its blocks in the order of the file, so one read covers many of them.
-      let start = 0;
-      let bytes: Buffer = Buffer.alloc(0);
-      for (const handle of handlesIn(await read(index), index, size)) {
-        if (handle.end > start + bytes.length) {
-          start = handle.offset;
-          bytes = await read({ offset: start, end: Math.max(handle.end, Math.min(start + READ_BYTES, size)) });
-          yield bytes.length;
-        }
-        const block = bytes.subarray(handle.offset - start, handle.end - start);
-        if (check.checkRow && index === footer.index) checkRows(block, handle, check.checkRow);
-        else checkBlock(block, handle);
+  const { size } = await file.stat();
+  if (size !== sizeBytes) throw new RangeError(`it has ${size} bytes, the MANIFEST says ${sizeBytes}`);
+  if (check.sizeOnly) return;
+  const footer = readFooter(await read({ offset: Math.max(0, size - FOOTER_BYTES), end: size }), size);
+  for (const index of [footer.metaIndex, footer.index]) {
+    // An index lists its blocks in the order of the file, so one read covers many of them.
+    let start = 0;
+    let bytes: Buffer = Buffer.alloc(0);
+    for (const handle of handlesIn(await read(index), index, size)) {
+      if (handle.end > start + bytes.length) {
+        start = handle.offset;
+        bytes = await read({ offset: start, end: Math.max(handle.end, Math.min(start + READ_BYTES, size)) });
+        yield bytes.length;
       }
+      const block = bytes.subarray(handle.offset - start, handle.end - start);
+      if (check.checkRow && index === footer.index) checkRows(block, handle, check.checkRow);
+      else checkBlock(block, handle);
     }
-  } finally {
-    await file.close();
   }
 }
 

@@ -18,8 +18,7 @@ export function slotCopies({ slots: table }: StoreState): SlotCopy[] {
   for (const slot of state.keys()) {
     if (state[slot] === SlotState.None) continue;
     const name = `${state[slot]} ${highestMove[slot]} ${outcome[slot]}`;
-    if (!groups.has(name)) groups.set(name, []);
-    groups.get(name)!.push(slot);
+    groups.getOrInsert(name, []).push(slot);
   }
   return [...groups.values()].map((group) => ({
     slots: slotsOf(group),

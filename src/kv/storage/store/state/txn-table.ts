@@ -171,8 +171,7 @@ export class TxnTable {
 
   /** Returns a function that unsubscribes. `listener` runs during apply, so it must only schedule work. */
   onUnlock(prepared: Prepared, listener: () => void): () => void {
-    const listeners = this.#unlockListeners.get(prepared) ?? new Set();
-    this.#unlockListeners.set(prepared, listeners.add(listener));
+    const listeners = this.#unlockListeners.getOrInsert(prepared, new Set()).add(listener);
     return () => listeners.delete(listener);
   }
 

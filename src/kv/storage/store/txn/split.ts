@@ -30,10 +30,7 @@ export function split(
 ): ShardPart[] {
   const parts = new Map<GroupId, ReturnType<typeof emptyPart> & { ranges?: RangeCompare[] }>();
   const partOf = (key: Uint8Array) => partOn(ownerOf(key));
-  const partOn = (shard: GroupId) => {
-    if (!parts.has(shard)) parts.set(shard, emptyPart(txn));
-    return parts.get(shard)!;
-  };
+  const partOn = (shard: GroupId) => parts.getOrInsertComputed(shard, () => emptyPart(txn));
   for (const compare of txn.compare) partOf(compare.key).compare.push(compare);
   for (const range of txn.ranges ?? []) {
     for (const part of [...ownersOf!(range)].map(partOn)) part.ranges = [...(part.ranges ?? []), range];

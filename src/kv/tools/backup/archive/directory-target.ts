@@ -78,15 +78,11 @@ export class DirectoryTarget implements Storage {
 async function readRegularFile(path: string): Promise<Buffer> {
   // Windows has no O_NOFOLLOW.
   if (process.platform === 'win32' && lstatSync(path).isSymbolicLink()) throw new Error('it is a symbolic link');
-  const handle = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
-  try {
-    const stats = await handle.stat();
-    if (!stats.isFile()) throw new Error('it is not a regular file');
-    if (stats.size > MAX_FILE_BYTES) throw new Error(`it is larger than ${MAX_FILE_BYTES} bytes`);
-    return await handle.readFile();
-  } finally {
-    await handle.close();
-  }
+  await using handle = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+  const stats = await handle.stat();
+  if (!stats.isFile()) throw new Error('it is not a regular file');
+  if (stats.size > MAX_FILE_BYTES) throw new Error(`it is larger than ${MAX_FILE_BYTES} bytes`);
+  return await handle.readFile();
 }
 
 /** Creates a directory and its parents, and syncs the entry of each. */

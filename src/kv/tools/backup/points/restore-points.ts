@@ -85,7 +85,7 @@ export class RestorePoints {
       this.spans.find(({ fromMs }) => fromMs > atMs),
     ];
     const texts = nearest.flatMap((span) => (span ? `${timeText(span.fromMs)} to ${timeText(span.toMs)}` : []));
-    const hasBase = [...this.catalog.bases.values()].some(({ problem }) => problem === null);
+    const hasBase = this.catalog.bases.values().some(({ problem }) => problem === null);
     const none = hasBase ? 'no point can be restored' : 'no full backup is complete';
     const choice = texts.length === 0 ? none : `nearest restorable: ${texts.join(' and ')}`;
     return new BackupError(`cannot restore the state of ${timeText(atMs)}: ${cause}; ${choice}`);
