@@ -9,7 +9,7 @@ const SLOW_FILES = 'test/**/*.slow.test.ts';
 const NOT_UNIT = [
   'test/{architecture,contract,e2e,integration}/**',
   'test/kv/{auth,cli/commands,cli/dev,config/tls,server/http,storage/engine}/**',
-  'test/kv/{cli/main,cli/program,cli/common/poll,client/axios-send,client/imports,tools/backup/s3-target}.test.ts',
+  'test/kv/{cli/main,cli/program,cli/common/poll,client/axios-send,client/imports,tools/backup/s3-*}.test.ts',
   'test/kv/redis/connections.test.ts',
   'test/node-internals.test.ts',
   'test/raft/{log,runtime,transport}/**',
@@ -69,6 +69,8 @@ export default defineConfig(({ mode }) => ({
   test: {
     ...(mode === 'test' ? { projects: PROJECTS } : { include: [ALL], exclude: EXCLUDED[mode] ?? [] }),
     tags: [{ name: 'slow', description: 'Runs in `npm run test:full` instead of `npm test`.' }],
+    // Keeps the AWS SDK from the metadata address of a cloud's host. Child processes inherit the variable.
+    env: { AWS_EC2_METADATA_DISABLED: 'true' },
     runner: './test/support/tier-runner.ts',
     sequence: { sequencer: LongestFirst },
     testTimeout: HANG_MS,

@@ -120,7 +120,8 @@ backup:
   # To restore, see docs/runbooks/lost-cluster-kubernetes.md.
   target: ""
   claimName: ""
-  # A Secret with AWS_* variables. Optional if the service account provides the credentials.
+  # A Secret with AWS_* variables: the keys, unless the service account provides them, and AWS_ENDPOINT_URL for a
+  # store other than Amazon's.
   envSecret: ""
   # A Secret whose backup.key encrypts the backups.
   keySecret: ""

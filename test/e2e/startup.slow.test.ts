@@ -29,7 +29,9 @@ it('a node serves after loading fewer than 700 files, and no library of an unuse
   expect(files).toContainEqual(expect.stringContaining('classic-level'));
   expect(files.length).toBeLessThan(700);
   expect(
-    files.filter((url) => /node_modules\/(minio|ioredis|undici|@peculiar|@opentelemetry\/exporter-trace)/.test(url)),
+    files.filter((url) =>
+      /node_modules\/(@aws-sdk|@smithy|ioredis|undici|@peculiar|@opentelemetry\/exporter-trace)/.test(url),
+    ),
   ).toEqual([]);
 });
 

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { Client } from 'minio';
+import { S3 } from '@aws-sdk/client-s3';
 import { until } from '../../../src/kv/chaos/support/until.ts';
 import { freePorts } from './ports.ts';
 
@@ -37,12 +37,19 @@ export async function startSeaweed(
     await exited;
     rmSync(cwd, { recursive: true, force: true });
   });
-  const client = new Client({ endPoint: HOST, port: ports[0]!, useSSL: false, ...CREDENTIALS });
-  await until('SeaweedFS to start', 60_000, () => client.makeBucket(bucket).then(() => true), 250);
-  await until('the bucket to be writable', 30_000, () => client.putObject(bucket, 'probe', Buffer.alloc(4_096)), 250);
+  const endpoint = `http://${HOST}:${ports[0]}`;
+  const { accessKey: accessKeyId, secretKey: secretAccessKey } = CREDENTIALS;
+  const credentials = { accessKeyId, secretAccessKey };
+  const client = new S3({ endpoint, region: 'us-east-1', credentials, defaultsMode: 'standard', maxAttempts: 1 });
+  const probe = { Bucket: bucket, Key: 'probe', Body: Buffer.alloc(4_096) };
+  await until('SeaweedFS to start', 60_000, () => client.createBucket({ Bucket: bucket }), 250);
+  await until('the bucket to be writable', 30_000, () => client.putObject(probe), 250);
+  client.destroy();
   return {
-    AWS_ENDPOINT_URL: `http://${HOST}:${ports[0]}`,
-    AWS_ACCESS_KEY_ID: CREDENTIALS.accessKey,
-    AWS_SECRET_ACCESS_KEY: CREDENTIALS.secretKey,
+    AWS_ENDPOINT_URL_S3: endpoint,
+    AWS_ACCESS_KEY_ID: accessKeyId,
+    AWS_SECRET_ACCESS_KEY: secretAccessKey,
+    // The benchmarks run without Vitest, whose configuration sets this for the tests.
+    AWS_EC2_METADATA_DISABLED: 'true',
   };
 }

@@ -1,5 +1,5 @@
 /** The sources of the S3 target's credentials, and their renewal. */
-import { rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
@@ -19,7 +19,7 @@ async function start() {
     if (path.startsWith('/bucket')) {
       const key = /Credential=([^/]+)/.exec(authorization)?.[1] ?? 'anonymous';
       if (aws.rejected.has(key)) return sendError(response, 400, 'ExpiredToken');
-      return response.end(path.includes('location') ? '<LocationConstraint/>' : [key, session].join(' ').trim());
+      return response.end([key, session].join(' ').trim());
     }
     const token = new URLSearchParams(await text(request)).get('WebIdentityToken') ?? authorization;
     if (aws.rejected.has(token)) return sendError(response.setHeader('content-type', 'text/xml'), 403, 'AccessDenied');
@@ -54,7 +54,7 @@ async function start() {
       AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: tokenFile,
     },
   };
-  return { aws, tokenFile, writeProfile, open, sources };
+  return { aws, directory, tokenFile, writeProfile, open, sources };
 }
 
 function fakeTime(): void {
@@ -125,6 +125,56 @@ it('fails for a profile that does not exist, instead of using another identity',
   const { writeProfile, open } = await start();
   writeProfile('other');
   await expect(open({ AWS_PROFILE: 'backup' })()).rejects.toThrow('cannot get AWS credentials from the profile backup');
+});
+
+describe.each(['a container', 'no other source'])('a default profile beside %s', (other) => {
+  const file = (text: string | Buffer) => (path: string) => writeFileSync(path, text);
+  const profile = (line: string) => file(`[default]\n${line}\n`);
+
+  it.each([
+    ['its process fails', profile('credential_process = echo vault is sealed >&2 && exit 3'), 'vault is sealed'],
+    ['its process prints no keys', profile('credential_process = echo hello'), 'invalid JSON'],
+    ['its secret key is missing', profile('aws_access_key_id = a'), 'profile default'],
+    ['its source profile is missing', profile('role_arn = arn\nsource_profile = gone'), 'gone'],
+    ['its SSO settings are incomplete', profile('sso_account_id = 1'), 'SSO'],
+    ['its file cannot be read', (path: string) => mkdirSync(path), 'EISDIR'],
+    ['its file is in UTF-16', file(Buffer.from('\ufeff[default]\nregion = auto\n', 'utf16le')), 'UTF-8'],
+  ])('is an error if %s', async (_, write, cause) => {
+    const { aws, directory, tokenFile, open, sources } = await start();
+    writeFileSync(tokenFile, 'a');
+    write(join(directory, 'config'));
+    const signer = open(other === 'a container' ? sources[other] : {});
+    await expect(signer()).rejects.toThrow(CredentialsError);
+    await expect(signer()).rejects.toThrow(cause);
+    expect(aws.paths).toEqual([]);
+  });
+});
+
+it('uses the keys that the process of a profile prints', async () => {
+  const { directory, open } = await start();
+  const script = join(directory, 'keys.js');
+  writeFileSync(script, `console.log('{"Version": 1, "AccessKeyId": "printed", "SecretAccessKey": "s"}')`);
+  writeFileSync(join(directory, 'config'), `[default]\ncredential_process = "${process.execPath}" "${script}"\n`);
+  expect(await open()()).toBe('printed');
+});
+
+it('passes over a default profile that has only a region', async () => {
+  const { directory, tokenFile, open, sources } = await start();
+  writeFileSync(tokenFile, 'a');
+  writeFileSync(join(directory, 'config'), '[default]\nregion = eu-west-1\n');
+  expect(await open()()).toBe('anonymous');
+  expect(await open(sources['a container'])()).toBe('a-1 session');
+});
+
+it("does not change to the container's identity when the file with its rejected keys has been emptied", async () => {
+  const { aws, tokenFile, writeProfile, open, sources } = await start();
+  writeFileSync(tokenFile, 'a');
+  writeProfile('old');
+  const signer = open(sources['a container']);
+  expect(await signer()).toBe('old');
+  aws.rejected.add('old');
+  writeProfile('other', 'unused');
+  await expect(signer()).rejects.toThrow('cannot get AWS credentials from the profile default');
 });
 
 describe.each(['a web identity', 'a container'] as const)('the credentials of %s', (source) => {

@@ -1,119 +1,70 @@
-/** Obtains AWS credentials from the providers of the AWS SDK, and replaces them when they expire or are rejected. */
+/**
+ * Obtains AWS credentials from the SDK's provider for the first source that is configured. The SDK's default chain
+ * would go on to the next source if that one fails, and so hide the cause, or use another identity.
+ */
 import { fromHttp } from '@aws-sdk/credential-provider-http';
 import { fromIni } from '@aws-sdk/credential-provider-ini';
 import { fromTokenFile } from '@aws-sdk/credential-provider-web-identity';
 import { systemClock } from '../../../client/system-ports.ts';
-import { BackupError, CredentialsError } from './target.ts';
+import { type Profile, readProfile, regionOf } from './aws-profile.ts';
+import { CredentialsError } from './target.ts';
 
 /** Keys from a file have no expiry time. Reading them again moves the command to new keys before the old ones end. */
 const REREAD_MS = 60_000;
-const STS_TIMEOUT_MS = 10_000;
+const clientConfig = { requestHandler: { requestTimeout: 10_000, throwOnRequestTimeout: true } };
+/** A default profile with any of these settings is a source of credentials, even if the settings are incomplete. */
+const CREDENTIALS_SETTING = /^(aws_(access|secret)_|credential_|role_arn|web_identity_|sso_|login_)/;
 
-type Keys = Awaited<ReturnType<ReturnType<typeof fromIni>>>;
+type Provider = ReturnType<typeof fromIni>;
+export type Keys = Awaited<ReturnType<Provider>>;
 
-export interface Credentials {
-  /** Where the keys come from, or why there are none, for messages. */
-  readonly origin: string;
-  /** Null for anonymous requests. */
-  readonly keys: Keys | null;
-}
+/** `origin` names the source for messages. `keys` is null for anonymous requests. */
+type Source = () => Promise<{ readonly origin: string; readonly keys: Keys | null; readonly profile: Profile }>;
 
-interface Source {
-  readonly origin: string;
-  /** Caches its keys, and renews those that have an expiry time. */
-  readonly provider: () => Promise<Keys | null>;
-}
+/** Returns a function that gives the current keys, or reads them anew. It rejects with `CredentialsError`. */
+export function awsCredentials(env: NodeJS.ProcessEnv): (isRejected: boolean) => ReturnType<Source> {
+  // With `defaults_mode = auto`, the SDK would request a region from the metadata address of EC2, on any machine.
+  process.env['AWS_EC2_METADATA_DISABLED'] ||= 'true';
+  // Stays true once it is, so that a file that is being rewritten does not change the identity.
+  let hasProfile = Boolean(env['AWS_PROFILE']);
+  let source: Promise<Source> | null = null;
+  let readMs = 0;
 
-export class AwsCredentials {
-  readonly #env: NodeJS.ProcessEnv;
-  #source: Promise<Source> | null = null;
-  #chosenMs = 0;
-  #hadKeys = false;
-
-  /** Throws `BackupError` if the variables are incomplete. The SDK's providers read `process.env` themselves. */
-  constructor(env: NodeJS.ProcessEnv) {
-    if (!env['AWS_ACCESS_KEY_ID'] !== !env['AWS_SECRET_ACCESS_KEY'])
-      throw new BackupError('set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY');
-    this.#env = env;
-    // Without a region, the SDK would request one from the link-local metadata address of EC2, on any machine.
-    process.env['AWS_EC2_METADATA_DISABLED'] ||= 'true';
-    // The advice to upgrade Node.js concerns later versions of the SDK than the pinned ones.
-    process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ||= 'true';
+  async function read(): Promise<Source> {
+    readMs = systemClock.monotonicMs();
+    const profile = await readProfile(env);
+    hasProfile ||= Object.keys(profile).some((setting) => CREDENTIALS_SETTING.test(setting));
+    const [name, provider] = chooseProvider(env, hasProfile);
+    const origin = name ? `AWS credentials from ${name}` : 'no AWS credentials';
+    const callerClientConfig = { region: async () => regionOf(env, profile) };
+    const fail = (error: Error) => Promise.reject(new CredentialsError(`cannot get ${origin}: ${error.message}`));
+    return async () => ({ origin, profile, keys: (await provider?.({ callerClientConfig }).catch(fail)) ?? null });
   }
 
-  /** Rejects with `CredentialsError` if the configured source yields no keys. */
-  async get(): Promise<Credentials> {
-    const source = this.#source ?? this.#choose();
-    const { origin, provider } = await source;
-    const keys = await provider().catch((error: Error) => {
-      this.forget();
-      throw new CredentialsError(`cannot get ${origin}: ${error.message}`);
-    });
-    // Anonymous requests suit a command that has started without keys, but not one whose file is being replaced.
-    if (keys === null && this.#hadKeys) {
-      this.forget();
-      throw new CredentialsError(origin);
+  return async (isRejected) => {
+    if (isRejected || source === null) source = read();
+    const credentials = source.then((get) => get());
+    credentials.catch(() => (source = null));
+    if (!(await credentials).keys?.expiration && systemClock.monotonicMs() - readMs > REREAD_MS) {
+      // The working keys stay until others have been read.
+      const next = read();
+      next.then((get) => get().then(() => (source = next))).catch(() => undefined);
     }
-    this.#hadKeys = keys !== null;
-    if (keys?.expiration === undefined && systemClock.monotonicMs() - this.#chosenMs > REREAD_MS) this.#reread(source);
-    return { origin, keys };
-  }
-
-  /** Makes the next `get` read the files and call the services again. */
-  forget(): void {
-    this.#source = null;
-  }
-
-  #choose(): Promise<Source> {
-    this.#chosenMs = systemClock.monotonicMs();
-    this.#source = chooseSource(this.#env);
-    return this.#source;
-  }
-
-  /** A file may be empty while it is being rewritten, so the working keys stay until others have been read. */
-  #reread(current: Promise<Source>): void {
-    this.#chosenMs = systemClock.monotonicMs();
-    const next = chooseSource(this.#env);
-    const adopt = async (): Promise<void> => {
-      if ((await (await next).provider()) !== null && this.#source === current) this.#source = next;
-    };
-    adopt().catch(() => undefined);
-  }
+    return credentials;
+  };
 }
 
-/**
- * Returns the first source that is configured. The SDK's own chain would try the next source if that one fails, and so
- * hide the cause, or use another identity.
- */
-async function chooseSource(env: NodeJS.ProcessEnv): Promise<Source> {
-  const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey } = env;
-  if (accessKeyId && secretAccessKey) {
-    const keys = { accessKeyId, secretAccessKey, sessionToken: env['AWS_SESSION_TOKEN'] ?? '' };
-    return { origin: 'AWS credentials from AWS_ACCESS_KEY_ID', provider: async () => keys };
-  }
-  const region = env['AWS_REGION'] || env['AWS_DEFAULT_REGION'];
-  const requestHandler = { requestTimeout: STS_TIMEOUT_MS, throwOnRequestTimeout: true };
-  const clientConfig = { requestHandler, ...(region && { region }) };
-  const profile = {
-    origin: `AWS credentials from the profile ${env['AWS_PROFILE'] || 'default'}`,
-    provider: fromIni({ clientConfig, ignoreCache: true }),
-  };
-  if (env['AWS_PROFILE']) return profile;
-  if (env['AWS_WEB_IDENTITY_TOKEN_FILE'])
-    return { origin: 'AWS credentials from AWS_WEB_IDENTITY_TOKEN_FILE', provider: fromTokenFile({ clientConfig }) };
-  const absent: (Error & { tryNextLink?: boolean }) | null = await profile.provider().then(
-    () => null,
-    (error) => error,
-  );
-  // The SDK sets `tryNextLink` if the files have no usable default profile.
-  if (!absent?.tryNextLink) return profile;
-  if (!env['AWS_CONTAINER_CREDENTIALS_RELATIVE_URI'] && !env['AWS_CONTAINER_CREDENTIALS_FULL_URI'])
-    return { origin: `no AWS credentials: ${absent.message}`, provider: async () => null };
-  const origin = "AWS credentials from the container's endpoint";
-  try {
-    return { origin, provider: fromHttp() };
-  } catch (error) {
-    // The SDK accepts only some URLs.
-    return { origin, provider: () => Promise.reject(error) };
-  }
+/** Each provider of the SDK reads `process.env` itself, caches its keys, and renews them before they expire. */
+function chooseProvider(env: NodeJS.ProcessEnv, hasProfile: boolean): [name?: string, provider?: Provider] {
+  const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey, AWS_PROFILE: profile } = env;
+  const sessionToken = env['AWS_SESSION_TOKEN'] ?? '';
+  if (accessKeyId && secretAccessKey)
+    return ['AWS_ACCESS_KEY_ID', async () => ({ accessKeyId, secretAccessKey, sessionToken })];
+  if (env['AWS_WEB_IDENTITY_TOKEN_FILE'] && !profile)
+    return ['AWS_WEB_IDENTITY_TOKEN_FILE', fromTokenFile({ clientConfig })];
+  if (hasProfile) return [`the profile ${profile || 'default'}`, fromIni({ clientConfig, ignoreCache: true })];
+  if (!env['AWS_CONTAINER_CREDENTIALS_RELATIVE_URI'] && !env['AWS_CONTAINER_CREDENTIALS_FULL_URI']) return [];
+  // `fromHttp` throws for a URL that it does not accept.
+  const provider = Promise.try(fromHttp);
+  return ["the container's endpoint", async () => (await provider)()];
 }
