@@ -1,14 +1,16 @@
 /** Receives OTLP trace exports over HTTP until the test ends. */
 import { once } from 'node:events';
-import { createServer } from 'node:http';
+import { createServer, type IncomingHttpHeaders } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
+import { createGunzip } from 'node:zlib';
 import { onTestFinished } from 'vitest';
 
 export async function startCollector() {
-  const received: { type: string | undefined; body: string }[] = [];
+  const received: { headers: IncomingHttpHeaders; body: string }[] = [];
   const server = createServer(async (req, res) => {
-    if (req.url === '/v1/traces') received.push({ type: req.headers['content-type'], body: await text(req) });
+    const body = await text(req.headers['content-encoding'] === 'gzip' ? req.pipe(createGunzip()) : req);
+    if (req.url === '/v1/traces') received.push({ headers: req.headers, body });
     else res.statusCode = 404;
     res.end();
   });

@@ -1,4 +1,4 @@
-/** Exports spans by OTLP. The SDK reads the endpoint, headers, sampler and queue size from `OTEL_*` variables. */
+/** Exports spans by OTLP. The exporter reads the `OTEL_EXPORTER_OTLP_*` variables itself. */
 import { callWithTimeout, ExportResultCode } from '@opentelemetry/core';
 import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace-otlp-http';
 import { OTLPTraceExporter as ProtobufExporter } from '@opentelemetry/exporter-trace-otlp-proto';
@@ -7,6 +7,7 @@ import { BatchSpanProcessor, type SpanExporter, TracerProvider } from '@opentele
 import type { Tracer } from '../../api/telemetry/tracing.ts';
 import type { NodeLogger } from '../logger.ts';
 import { createOtelTracer } from './otel-tracer.ts';
+import { readBatching, readSampler, readSpanLimits } from './sdk-options.ts';
 
 /** An unreachable collector delays a shutdown by at most this long. */
 const FLUSH_TIMEOUT_MS = 2_000;
@@ -35,12 +36,15 @@ function loggingFailures(exporter: SpanExporter, log: NodeLogger): SpanExporter 
 }
 
 export function exportTraces(nodeId: string, protocol: keyof typeof EXPORTERS, log: NodeLogger): Tracing {
+  const exporter = loggingFailures(new EXPORTERS[protocol](), log);
   // Not registered globally: the process may hold other nodes, or an application with its own provider.
   const provider = new TracerProvider({
     resource: defaultResource()
       .merge(resourceFromAttributes({ 'service.name': 'quorate', 'service.instance.id': nodeId }))
       .merge(detectResources({ detectors: [envDetector] })),
-    spanProcessors: [new BatchSpanProcessor({ exporter: loggingFailures(new EXPORTERS[protocol](), log) })],
+    sampler: readSampler(log),
+    spanLimits: readSpanLimits(log),
+    spanProcessors: [new BatchSpanProcessor({ ...readBatching(log), exporter })],
   });
   log.info({ protocol }, 'exporting traces');
   return {

@@ -1,9 +1,8 @@
 /** Decides from the standard `OTEL_*` variables whether to export traces, and loads the SDK only in that case. */
 import type { NodeLogger } from '../logger.ts';
+import { variable } from './otel-variables.ts';
 import type { Tracing } from './otlp-export.ts';
 
-/** The specification treats an empty variable as unset, and enumerations as case-insensitive. */
-const variable = (name: string): string | undefined => process.env[`OTEL_${name}`]?.trim().toLowerCase() || undefined;
 const otlpVariable = (name: string) => variable(`EXPORTER_OTLP_TRACES_${name}`) ?? variable(`EXPORTER_OTLP_${name}`);
 
 /** Returns undefined if tracing is off. Unsupported values only cause a warning, since platforms inject them. */
