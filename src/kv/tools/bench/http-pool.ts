@@ -118,7 +118,7 @@ export class HttpPool {
     const trust = followTrust(ca);
     // A connector keeps its CAs, so each connection needs a new one to follow their replacement.
     this.#connect = (target, done) =>
-      buildConnector({ secureContext: trust(), timeout: CONNECT_TIMEOUT_MS })(target, done);
+      buildConnector({ secureContext: trust(), allowH2: false, timeout: CONNECT_TIMEOUT_MS })(target, done);
     this.#credentials = new Credentials(token, systemClock);
   }
 

@@ -1,10 +1,12 @@
 /** The HTTP client of `quorate bench`, against scripted servers. */
 import { once } from 'node:events';
 import { createServer, type RequestListener } from 'node:http';
+import { createSecureServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { expect, it, onTestFinished } from 'vitest';
 import { HttpPool } from '../../../../src/kv/tools/bench/http-pool.ts';
+import { credentialsOf, newAuthority } from '../../../support/certificates.ts';
 
 const GET = { method: 'GET', path: '/v1/kv/a' } as const;
 
@@ -15,11 +17,12 @@ async function serve(listener: RequestListener): Promise<string> {
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-function poolOf(endpoints: string[], timeoutMs = 60_000, token?: () => string) {
+function poolOf(endpoints: string[], timeoutMs = 60_000, token?: () => string, ca?: string) {
   const unreachable: string[] = [];
   const pool = new HttpPool({
     endpoints,
     token,
+    ca,
     clusterId: null,
     concurrency: 4,
     timeoutMs,
@@ -95,4 +98,15 @@ it('sends a hung endpoint no more than its share of the requests', async () => {
   };
   for (let i = 0; i < 4; i++) call().catch(() => undefined);
   await expect.poll(() => answered, { timeout: 10_000 }).toBe(18);
+});
+
+it('uses HTTP/1.1 with a proxy that prefers HTTP/2', async () => {
+  const { ca, cert, key } = await credentialsOf(await newAuthority(), 'n1');
+  const server = createSecureServer({ cert, key, allowHTTP1: true }, (request, response) =>
+    response.end(request.httpVersion),
+  ).listen(0, '127.0.0.1');
+  onTestFinished(() => void server.close());
+  await once(server, 'listening');
+  const { pool } = poolOf([`https://127.0.0.1:${(server.address() as AddressInfo).port}`], 60_000, undefined, ca);
+  expect(await pool.send(GET)).toBe('1.1');
 });
