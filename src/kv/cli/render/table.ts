@@ -1,4 +1,5 @@
 /** Renders borderless tables that are easy to process with awk. */
+import { stripVTControlCharacters } from 'node:util';
 import type { Colors } from '../common/output.ts';
 
 /** A plain title gives a left-aligned column. */
@@ -15,15 +16,17 @@ export async function renderTable(
   columns: readonly Column[],
   rows: readonly (readonly string[])[],
 ): Promise<string> {
-  const { default: stringWidth } = await import('string-width');
-  // The library takes microseconds for each cell, which is most of the time of a long list.
-  const widthOf = (cell: string): number => (PRINTABLE_ASCII.test(cell) ? cell.length : stringWidth(cell));
   const all = [columns.map((column) => colors.bold(typeof column === 'string' ? column : column.title)), ...rows];
+  const texts = all.map((row) => row.map((cell) => stripVTControlCharacters(cell)));
+  // Loading the library takes tens of milliseconds, and most tables do not need it.
+  const widthOf = texts.every((row) => row.every((text) => PRINTABLE_ASCII.test(text)))
+    ? (text: string): number => text.length
+    : (await import('string-width')).default;
   const padded = columns.map((column, i) => {
     const cells = all.map((row) => row[i] ?? '');
     const isLeft = typeof column === 'string';
     if (isLeft && i === columns.length - 1) return cells;
-    const widths = cells.map(widthOf);
+    const widths = texts.map((row) => widthOf(row[i] ?? ''));
     const max = widths.reduce((a, b) => Math.max(a, b));
     return cells.map((cell, row) => {
       const padding = ' '.repeat(max - widths[row]!);
