@@ -189,7 +189,8 @@ it('connect-redis keeps 5,000 sessions, which every node knows', async () => {
 
 it('@keyv/redis caches values, expires them, and clears only its namespace', async () => {
   const open = (namespace: string): Keyv => {
-    const keyv = new Keyv(new KeyvRedis(nodeRedisOptions()), { namespace, throwOnErrors: true });
+    // Keyv throws the store's errors as long as it has no listener for them.
+    const keyv = new Keyv(new KeyvRedis(nodeRedisOptions(), { throwOnErrors: true }), { namespace });
     onTestFinished(() => keyv.disconnect());
     return keyv;
   };
@@ -202,6 +203,8 @@ it('@keyv/redis caches values, expires them, and clears only its namespace', asy
   await expect.poll(() => raw.keys('cache*'), { timeout: 10_000 }).toHaveLength(KEYS);
   await reader.clear();
   expect([await raw.keys('cache*'), await other.get('k0')]).toEqual([[], 'kept']);
+  await raw.hSet('other::hash', 'field', 1);
+  await expect(other.get('hash')).rejects.toThrow('WRONGTYPE');
 });
 
 it('rate-limiter-flexible admits exactly its limit through three nodes', async () => {

@@ -113,6 +113,17 @@ test.each([
   expect(await waiting).toEqual({ done: true });
 });
 
+test.each([16_384, Infinity])('decodes an event of 12 MiB between two others, in chunks of %d bytes', (chunkBytes) => {
+  const value = '€'.repeat(4 * 1024 * 1024);
+  const bytes = Buffer.from(`${put('1')}: keep-alive\n\n${put('2', { value, encoding: 'utf8' })}${put('3')}`);
+  const decode = createEventDecoder('http://a:1');
+  const values: string[] = [];
+  for (let start = 0; start < bytes.length; start += chunkBytes)
+    for (const event of decode(bytes.subarray(start, start + chunkBytes)))
+      if (event.type === 'put') values.push(`${event.value}`);
+  expect(values).toEqual(['é', value, 'é']);
+});
+
 test('rejects an event that has no end', { tags: 'slow' }, () => {
   const decode = createEventDecoder('http://a:1');
   const chunk = Buffer.alloc(16 * 1024 * 1024, 'x');
