@@ -1,11 +1,16 @@
 /** The `OTEL_*` variables. */
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
+import { mkdtempDisposableSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
+import { createServer as createHttpsServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { pino } from 'pino';
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
 import { startTracing } from '../../../src/kv/telemetry/traces/start-tracing.ts';
+import { credentialsOf, newAuthority } from '../../support/certificates.ts';
 import { startCollector } from '../../support/otlp-collector.ts';
 
 afterEach(() => vi.unstubAllEnvs());
@@ -148,6 +153,28 @@ test('exports with the configured resource, headers and compression', async () =
       { key: 'service.instance.id', value: { stringValue: 'n1' } },
     ]),
   );
+});
+
+test('exports with the configured CA and client certificate', async () => {
+  const { ca, cert, key } = await credentialsOf(await newAuthority(), 'n1');
+  const paths: (string | undefined)[] = [];
+  const server = createHttpsServer({ ca, cert, key, requestCert: true }, (req, res) => {
+    paths.push(req.url);
+    res.end();
+  }).listen(0, '127.0.0.1');
+  onTestFinished(() => void server.close().closeAllConnections());
+  await once(server, 'listening');
+  using directory = mkdtempDisposableSync(join(tmpdir(), 'quorate-otlp-'));
+  for (const [name, pem] of Object.entries({ CERTIFICATE: ca, CLIENT_CERTIFICATE: cert, CLIENT_KEY: key })) {
+    writeFileSync(join(directory.path, name), pem);
+    vi.stubEnv(`OTEL_EXPORTER_OTLP_${name}`, join(directory.path, name));
+  }
+  const { tracing } = await start({
+    EXPORTER_OTLP_ENDPOINT: `https://127.0.0.1:${(server.address() as AddressInfo).port}`,
+  });
+  tracing!.tracer.start('request', {})!.end();
+  await tracing!.close();
+  expect(paths).toEqual(['/v1/traces']);
 });
 
 test.each(['BSP_EXPORT_TIMEOUT', 'EXPORTER_OTLP_TIMEOUT'])('gives up on a silent collector after %s', async (name) => {
