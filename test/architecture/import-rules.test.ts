@@ -32,7 +32,7 @@ const ADAPTERS = [
   /^src\/(file-system|node-internals)\.ts$/,
   /^src\/raft\/log\/(.*\/)?(node-log-files|worker-log-storage|log-worker|directory-lock)\.ts$/,
   /^src\/raft\/transport\//,
-  /^src\/kv\/telemetry\/(stdout-logger|traces\/otlp-export)\.ts$/,
+  /^src\/kv\/telemetry\/(stdout-logger|traces\/(otlp-export|sdk-options))\.ts$/,
   /^src\/kv\/tools\/import\/(redis-connection|source-clock)\.ts$/,
   /^src\/kv\/tools\/bench\/http-pool\.ts$/,
   /^src\/kv\/tools\/backup\/archive\/(cipher|key-file|directory-target|s3-target|aws-profile)\.ts$/,

@@ -1,5 +1,6 @@
 /** A storage adapter for Keyv (https://keyv.org). It does not import Keyv, so the client does not depend on it. */
 import { QuorateClient } from './quorate-client.ts';
+import { systemClock } from './system-ports.ts';
 import type { QuorateClientOptions } from './types.ts';
 
 const GROUP_SIZE = 500;
@@ -66,7 +67,7 @@ export class KeyvQuorate {
   /** @param expires when the entry expires, in Unix milliseconds */
   async set(key: string, value: string, expires?: number): Promise<boolean> {
     // The time comes from this process's clock, which may differ from the cluster's, so it is sent as a TTL.
-    const ttlMs = expires === undefined || this.#isKeyv5 ? expires : expires - Date.now();
+    const ttlMs = expires === undefined || this.#isKeyv5 ? expires : expires - systemClock.wallMs();
     if (ttlMs !== undefined && ttlMs <= 0) await this.delete(key);
     else await this.#client.put(this.#storedKey(key), value, { ttlMs: ttlMs ? Math.max(1, ttlMs) : undefined });
     return true;
