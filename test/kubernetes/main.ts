@@ -11,7 +11,7 @@ import { STEPS, type Step } from './steps.ts';
 const MAX_UNINSTALL_MS = 30_000;
 const MAX_PRINTED_FAILURES = 10;
 /** The release that the step `upgrade` starts from. */
-const PREVIOUS = '0.6.0';
+const PREVIOUS = '0.7.0';
 
 const flags = readFlags(
   {

@@ -16,11 +16,14 @@ export const LEVEL_3 = 3;
 /** The level of everything replicated that was added after release 0.5.0, up to 0.6.0. */
 export const LEVEL_4 = 4;
 
-/** The level of everything replicated that was added after release 0.6.0. */
+/** The level of everything replicated that was added after release 0.6.0, up to 0.7.0. */
 export const LEVEL_5 = 5;
 
+/** The level of everything replicated that was added after release 0.7.0. */
+export const LEVEL_6 = 6;
+
 /** The highest level that this build supports. A release that adds anything replicated raises it by one. */
-export const NEWEST_LEVEL = 5;
+export const NEWEST_LEVEL: number = LEVEL_6;
 
 /** The level whose features may be used: every shard that owns slots has logged it. */
 export const activeLevel = (map: ShardMap | null): number => map?.level ?? FIRST_LEVEL;

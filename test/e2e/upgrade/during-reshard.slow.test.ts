@@ -1,4 +1,4 @@
-/** The rolling upgrade from release 0.6.0 while it is copying or deleting rows. */
+/** The rolling upgrade from release 0.7.0 while it is copying or deleting rows. */
 import { expect, it, type TestContext } from 'vitest';
 import type { PlanView } from '../../../src/kv/client/index.ts';
 import { keysNamed } from '../support/keys.ts';
@@ -9,7 +9,7 @@ import { buildRelease, hasHistory, NEEDS_HISTORY, RELEASES } from './previous-re
 import { TIMEOUT_MS } from './procedure.ts';
 import { WAIT_MS } from './traffic.ts';
 
-const RELEASE = RELEASES['0.6.0'];
+const RELEASE = RELEASES['0.7.0'];
 const KEYS = keysNamed('stored/', 100_000);
 const OPS_PER_BATCH = 1_000;
 /** The merge then takes over a minute, and outlasts the restarts. */
@@ -65,7 +65,7 @@ async function startRelease(shards: number, { skip }: Pick<TestContext, 'skip'>)
   return { cluster, client, plan, whenPlan, upgrade, expectIntact };
 }
 
-it('finishes a merge that 0.6.0 began', { timeout: TIMEOUT_MS }, async ({ skip }) => {
+it('finishes a merge that 0.7.0 began', { timeout: TIMEOUT_MS }, async ({ skip }) => {
   const { cluster, client, plan, whenPlan, upgrade, expectIntact } = await startRelease(2, { skip });
   const { id } = await client.admin.reshard({ shards: 1, maxRateBytes: SLOW_COPY_BYTES });
   await until('the first batch to move', WAIT_MS, async () => (await client.admin.planReceipts(id)).length > 0);
@@ -76,7 +76,7 @@ it('finishes a merge that 0.6.0 began', { timeout: TIMEOUT_MS }, async ({ skip }
   await expectIntact();
 });
 
-it('finishes a cleanup that 0.6.0 began', { timeout: TIMEOUT_MS }, async ({ skip }) => {
+it('finishes a cleanup that 0.7.0 began', { timeout: TIMEOUT_MS }, async ({ skip }) => {
   const { cluster, client, whenPlan, upgrade, expectIntact } = await startRelease(1, { skip });
   const { id } = await client.admin.reshard({ shards: 2 });
   await whenPlan(id, 'the cleanup to begin', ({ state, cleanup }) => state === 'done' && isDeleting(cleanup));

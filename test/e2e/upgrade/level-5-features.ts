@@ -1,4 +1,4 @@
-/** The features of level 5, which must be rejected beside nodes of the previous release, and work after finalizing. */
+/** The features of level 5, which must work while nodes of the previous release run beside this build's. */
 import { expect } from 'vitest';
 import { rawRequest } from '../../../src/kv/chaos/support/raw-http.ts';
 import type { QuorateClient } from '../../../src/kv/client/index.ts';
@@ -11,7 +11,7 @@ const QUOTA = 'level-5/quota';
 
 const LOG = 'level-5/{log}';
 
-/** In this order, each succeeds once the upgrade is finalized. */
+/** Each succeeds in this order. */
 const requestsOf = (client: QuorateClient): (() => Promise<unknown>)[] => [
   () => client.log(LOG).append('alone'),
   () => client.txn().append(LOG, 'in a transaction').put('level-5/other', 'v').commit(),
@@ -30,7 +30,7 @@ const listWithFingerprint = ({ http }: Mixed['old']) => rawRequest(http, '/v1/kv
 const HASH = 'level-5:hash';
 const FIELDS = Array.from({ length: 1_000 }, (_, i) => `field${i} value`);
 
-/** From level 5 on, a change to one field of a large hash is logged as a `splice`. Before, it must work without one. */
+/** A change to one field of a large hash is logged as a `splice`. */
 async function changeLargeHash(cluster: LocalCluster, writer: Mixed['old'], reader: Mixed['old']): Promise<void> {
   await redis(cluster, writer.redis!, `DEL ${HASH}`, `HSET ${HASH} ${FIELDS.join(' ')}`);
   expect(await redis(cluster, writer.redis!, `HSET ${HASH} field500 changed`)).toEqual([0]);
@@ -42,46 +42,13 @@ async function changeLargeHash(cluster: LocalCluster, writer: Mixed['old'], read
 export const prepareLevel5 = (cluster: LocalCluster): Promise<Moved> =>
   moveSlots(connectTo(cluster, cluster.nodes[0]!), '0-99');
 
-/** The replicas of `old` would stop at a log entry of level 5. Returns the latest plan, which `old` has started. */
-export async function expectLevel5Off(cluster: LocalCluster, { upgraded, old }: Mixed, slots: string): Promise<string> {
-  const { plan } = await moveSlots(connectTo(cluster, old), slots);
+export async function useLevel5Features(cluster: LocalCluster, first: Moved, { upgraded, old }: Mixed): Promise<void> {
+  const { plan: latestPlan } = await moveSlots(connectTo(cluster, old), '140-159');
   const client = connectTo(cluster, upgraded);
-  const { admin } = client;
-  const { maxLatencyMs, maxRateBytes } = LIMITS;
-  for (const request of [
-    () => admin.reshard({ shards: 4, maxLatencyMs }),
-    () => admin.move({ slots, to: 's1', maxLatencyMs }),
-    () => admin.undoPlan(plan, { maxLatencyMs }),
-    () => admin.setPlanSpeed(plan, { maxLatencyMs }),
-    () => admin.setPlanSpeed(plan, { maxRateBytes }),
-    () => client.incr(QUOTA, 1, { max: 1 }),
-    () => client.txn().incr(QUOTA, 1, { max: 1 }).put(`${QUOTA}/user`, '').commit(),
-  ])
-    await expect(request()).rejects.toMatchObject({ status: 409, code: 'upgrade_required' });
-  await expect(connectTo(cluster, old).admin.move({ slots, to: 's1', maxLatencyMs })).rejects.toMatchObject({
-    status: 400,
-    message: expect.stringContaining('max_latency_ms'),
-  });
-  await expect(connectTo(cluster, old).incr(QUOTA, 1, { max: 1 })).rejects.toMatchObject({ status: 400 });
-  for (const request of requestsOf(connectTo(cluster, upgraded)))
-    await expect(request()).rejects.toMatchObject({ status: 409, code: 'upgrade_required' });
-  for (const request of requestsOf(connectTo(cluster, old)))
-    await expect(request()).rejects.toMatchObject({ status: 400 });
-  expect((await listWithFingerprint(upgraded)).status).toBe(409);
-  expect((await listWithFingerprint(old)).status).toBe(400);
-  expect(await connectTo(cluster, old).count({ prefix: 'level-5/' })).toBe(0);
-  await changeLargeHash(cluster, upgraded, old);
-  expect(await admin.planStatus()).toMatchObject({ id: plan });
-  return plan;
-}
-
-/** Call this after finalizing. */
-export async function useLevel5Features(cluster: LocalCluster, first: Moved, latestPlan: string): Promise<void> {
-  const client = connectTo(cluster, cluster.nodes[0]!);
   expect(await client.incr(QUOTA, 1, { max: 1 })).toMatchObject({ value: 1n });
   await expect(client.incr(QUOTA, 1, { max: 1 })).rejects.toMatchObject({ status: 409, code: 'out_of_range' });
   await client.delete(QUOTA);
-  await changeLargeHash(cluster, cluster.nodes[0]!, cluster.nodes[1]!);
+  await changeLargeHash(cluster, upgraded, old);
   for (const request of requestsOf(client)) await request();
   expect(String((await client.get('level-5/count'))?.value)).toBe('3');
   for (const node of cluster.nodes) {

@@ -11,7 +11,6 @@ export interface Release {
 }
 
 export const RELEASES = {
-  '0.5.0': { commit: 'c2f5254e9ccc02b8061fec52ecc3ce366f1bede1', level: 3 },
   '0.6.0': { commit: '32463c99c28c1c08cec73bef591392e77df80c53', level: 4 },
   '0.7.0': { commit: '72e5443a66a34b1562ef1571aa025127dba5ad35', level: 5 },
 } satisfies Record<string, Release>;

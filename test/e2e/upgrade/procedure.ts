@@ -16,7 +16,8 @@ import {
   useSettings,
 } from './level-2-features.ts';
 import { cancelDrainOfNewNode, prepareLevel4, useLevel4Features } from './level-4-features.ts';
-import { expectLevel5Off, prepareLevel5, useLevel5Features } from './level-5-features.ts';
+import { prepareLevel5, useLevel5Features } from './level-5-features.ts';
+import { expectLevel6Off, useLevel6Features } from './level-6-features.ts';
 import { buildRelease, hasHistory, NEEDS_HISTORY, type Release } from './previous-release.ts';
 import { http, Traffic, WAIT_MS } from './traffic.ts';
 
@@ -98,14 +99,13 @@ export async function upgradeFrom(release: Release, { skip }: Pick<TestContext, 
   const { cluster, client, traffic, whenHealthy, start, restart, observeMixed } = await startRelease(release);
   const [n1, n2, n3] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
   const prepared = await prepareLevel4(cluster);
-  const raisesLevel = release.level < NEWEST_LEVEL;
   const firstPlan = await prepareLevel5(cluster);
 
   // n2 does not lead the controller after a restart, so the version of the other two nodes does.
   await restart(n2, 'new');
   expect(await observeMixed()).toBe('old');
   await useLevel4Features(cluster, prepared, { upgraded: n2, old: n1 });
-  if (raisesLevel) await expectLevel5Off(cluster, { upgraded: n2, old: n1 }, '120-139');
+  await expectLevel6Off(cluster, { upgraded: n2, old: n1 });
   await restart(n1, 'new');
   await restart(n3, 'new');
 
@@ -113,21 +113,21 @@ export async function upgradeFrom(release: Release, { skip }: Pick<TestContext, 
   await restart(n2, 'old');
   expect(await observeMixed()).toBe('new');
   await useLevel4Features(cluster, prepared, { upgraded: n1, old: n2 });
-  const latestPlan = raisesLevel ? await expectLevel5Off(cluster, { upgraded: n1, old: n2 }, '140-159') : null;
-  if (raisesLevel) expect(await runOn(cluster, ['upgrade', 'finalize'])).toMatchObject(failure('n2'));
+  await useLevel5Features(cluster, firstPlan, { upgraded: n1, old: n2 });
+  await expectLevel6Off(cluster, { upgraded: n1, old: n2 });
+  expect(await runOn(cluster, ['upgrade', 'finalize'])).toMatchObject(failure('n2'));
   await outputOf(cluster, ['verify', '--watch']);
   await useLevel2Features(cluster);
   await cancelDrainOfNewNode(cluster, 'n5');
   await restart(n2, 'new');
 
   await whenHealthy();
-  const state = raisesLevel ? 'ready' : 'finalized';
-  expect(await outputOf(cluster, ['upgrade', 'status'])).toContain(`state ${state}  active level ${release.level}`);
+  expect(await outputOf(cluster, ['upgrade', 'status'])).toContain(`state ready  active level ${release.level}`);
   expect(await outputOf(cluster, ['upgrade', 'finalize'])).toContain(`state finalized  active level ${NEWEST_LEVEL}`);
   await traffic.progress();
   expect(await countShared(cluster, 'commits')).toBeGreaterThan(0);
   await useSetsAndLocks(cluster, n1);
-  if (latestPlan !== null) await useLevel5Features(cluster, firstPlan, latestPlan);
+  await useLevel6Features(cluster);
   // The backup continues its target.
   await useRestorePoints(cluster, 'stored/98');
   await traffic.progress();
@@ -143,7 +143,6 @@ export async function upgradeFrom(release: Release, { skip }: Pick<TestContext, 
   // A replica that cannot read the other version's files is rebuilt, which would hide the failure.
   for (const node of cluster.nodes) expect(cluster.logOf(node).match(/.*"level":[56]0,.*/g)).toBeNull();
 
-  if (!raisesLevel) return;
   await cluster.kill(n2);
   await expect(start(n2, 'old')).rejects.toThrow('needs a build with feature level');
 }

@@ -9,13 +9,13 @@ import { buildRelease, hasHistory, NEEDS_HISTORY, RELEASES } from './previous-re
 import { TIMEOUT_MS } from './procedure.ts';
 import { WAIT_MS } from './traffic.ts';
 
-const ADVICE = 'first upgrade every node to 0.6.0, or stop all nodes';
+const ADVICE = 'first upgrade every node to 0.7.0, or stop all nodes';
 
-it('tells the nodes of 0.5.0 what to do, and upgrades once all have stopped', { timeout: TIMEOUT_MS }, async ({
+it('tells the nodes of 0.6.0 what to do, and upgrades once all have stopped', { timeout: TIMEOUT_MS }, async ({
   skip,
 }) => {
-  skip(!hasHistory(RELEASES['0.5.0']), NEEDS_HISTORY);
-  const old = await buildRelease(RELEASES['0.5.0']);
+  skip(!hasHistory(RELEASES['0.6.0']), NEEDS_HISTORY);
+  const old = await buildRelease(RELEASES['0.6.0']);
   let build = old;
   const cluster = await clusterForTest({ launch: () => build });
   const client = cluster.connect({ timeoutMs: WAIT_MS });
@@ -44,18 +44,18 @@ it('tells the nodes of 0.5.0 what to do, and upgrades once all have stopped', { 
   await outputOf(cluster, ['verify', '--watch']);
 });
 
-it('upgrades nodes of 0.6.0 in turn whose own upgrade was never finalized', { timeout: TIMEOUT_MS }, async ({
+it('upgrades nodes of 0.7.0 in turn whose own upgrade was never finalized', { timeout: TIMEOUT_MS }, async ({
   skip,
 }) => {
-  skip(!hasHistory(RELEASES['0.5.0']), NEEDS_HISTORY);
-  let build = await buildRelease(RELEASES['0.5.0']);
+  skip(!hasHistory(RELEASES['0.6.0']), NEEDS_HISTORY);
+  let build = await buildRelease(RELEASES['0.6.0']);
   const cluster = await clusterForTest({ shards: 3, launch: () => build });
   await Promise.all(cluster.nodes.map((node) => cluster.kill(node, 'SIGTERM')));
-  build = await buildRelease(RELEASES['0.6.0']);
+  build = await buildRelease(RELEASES['0.7.0']);
   for (const node of cluster.nodes) cluster.startNode(node);
   await cluster.whenHealthy();
   const client = cluster.connect({ timeoutMs: WAIT_MS });
-  expect((await client.admin.upgradeStatus()).level).toBe(RELEASES['0.5.0'].level);
+  expect((await client.admin.upgradeStatus()).level).toBe(RELEASES['0.6.0'].level);
 
   const keys = await Promise.all(['s1', 's2'].map((shard) => keyOfShard(cluster, shard, 'count')));
   let [commits, isDone] = [0, false];
@@ -68,7 +68,7 @@ it('upgrades nodes of 0.6.0 in turn whose own upgrade was never finalized', { ti
       await cluster.kill(node, 'SIGTERM');
       cluster.startNode(node);
       await cluster.whenReady(node);
-      expect((await client.admin.upgradeStatus()).level).toBe(RELEASES['0.6.0'].level);
+      expect((await client.admin.upgradeStatus()).level).toBe(RELEASES['0.7.0'].level);
     }
   }
   await Promise.all([write(), upgrade().finally(() => (isDone = true))]);

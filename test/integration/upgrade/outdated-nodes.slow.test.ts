@@ -4,7 +4,7 @@ import { NEWEST_LEVEL } from '../../../src/shardctrl/index.ts';
 import { SimCluster } from '../../support/sim-cluster.ts';
 
 const [TOO_OLD, PREVIOUS] = [NEWEST_LEVEL - 2, NEWEST_LEVEL - 1];
-const ADVICE = 'first upgrade every node to 0.6.0';
+const ADVICE = 'first upgrade every node to 0.7.0';
 
 async function restart(cluster: SimCluster, ids: readonly string[], level: number): Promise<void> {
   for (const id of ids) cluster.kill(id);
