@@ -1,6 +1,14 @@
 /** The result type of API calls: a value, or an error to report to the client. */
 import type { ErrorCode } from './errors.ts';
 
+export type BranchName = 'success' | 'failure';
+
+/** Identifies an operation of a transaction. */
+export interface OperationPosition {
+  readonly branch: BranchName;
+  readonly index: number;
+}
+
 export interface ApiError {
   readonly code: ErrorCode;
   /** A human-readable explanation. */
@@ -14,6 +22,10 @@ export interface ApiError {
   readonly reason?: 'disk_full' | 'shard_lost' | 'key_locked' | 'not_a_lock' | 'node_left' | 'layout_changed';
   /** With the reasons `shard_lost` and `key_locked`: how long `shard` has been without a leader. */
   readonly outageMs?: number;
+  /** With `out_of_range`: the counter. */
+  readonly key?: Buffer;
+  /** With `out_of_range` in a transaction: the increment. Clients do not see it. */
+  readonly operation?: OperationPosition;
 }
 
 export interface Failure {

@@ -23,6 +23,8 @@ export interface Problem {
   readonly outageMs?: number;
   /** With `precondition_failed`: the key's current revision, or null if it does not exist. */
   readonly revision?: string | null;
+  /** With `out_of_range`: the counter's key, as a string unless it is not valid UTF-8. */
+  readonly key?: string | Buffer;
 }
 
 /** A failed call. It was not applied, unless this is the subclass `OutcomeUnknown`. */
@@ -33,6 +35,8 @@ export class QuorateError extends Error {
   /** The same call may succeed later. */
   readonly retryable: boolean;
   readonly detail: string;
+  /** See `Problem.key`. */
+  declare readonly key?: string | Buffer;
   readonly problem: Problem;
 
   constructor(problem: Problem) {
@@ -43,6 +47,7 @@ export class QuorateError extends Error {
     this.status = problem.status;
     this.retryable = problem.retryable ?? false;
     this.detail = detail;
+    if (problem.key !== undefined) this.key = problem.key;
     this.problem = { ...problem, detail };
   }
 }
@@ -100,6 +105,13 @@ export class LockTimeout extends Error {
 export const clientError = (code: ErrorCode, detail: string): QuorateError =>
   new QuorateError({ code, status: ERRORS[code].status, detail });
 
+/** The error that a node would return for an increment that leaves its bounds. */
+export function outOfRangeError(key: Buffer, detail: string): QuorateError {
+  const text = key.toString();
+  const { problem } = clientError('out_of_range', detail);
+  return new QuorateError({ ...problem, key: Buffer.from(text).equals(key) ? text : Buffer.from(key) });
+}
+
 export const hasCode = (error: unknown, code: ErrorCode): boolean =>
   error instanceof QuorateError && error.code === code;
 
@@ -152,7 +164,7 @@ export function readProblem(response: HttpResponse): Problem | null {
     return null;
   }
   if (!isFields(body) || !isCode(body['code'])) return null;
-  const { code, detail, title, retryable, shard, slot, epoch, leader, phase, reason, outage_ms: outageMs } = body;
+  const { code, detail, title, retryable, shard, slot, epoch, leader, phase, reason, outage_ms: outageMs, key } = body;
   return {
     code,
     status: response.status,
@@ -165,6 +177,7 @@ export function readProblem(response: HttpResponse): Problem | null {
     ...(typeof phase === 'string' ? { phase } : {}),
     ...(typeof reason === 'string' ? { reason } : {}),
     ...(typeof outageMs === 'number' ? { outageMs } : {}),
+    ...(typeof key === 'string' ? { key: body['key_encoding'] === 'base64' ? Buffer.from(key, 'base64') : key } : {}),
     ...(code === 'precondition_failed' ? { revision: revisionOf(response) } : {}),
   };
 }

@@ -112,7 +112,15 @@ it('accepts an empty transaction', async () => {
 });
 
 it.each([
-  ['success[1].key', transfer('k', 'k')],
+  [
+    'success[1].key',
+    {
+      success: [
+        { op: 'incr', key: 'k' },
+        { op: 'delete', key: 'k' },
+      ],
+    },
+  ],
   ['1001 keys', readAll(Array.from({ length: 1_001 }, (_, i) => `k${i}`))],
   ['success', readAll(Array(2_001).fill('k'))],
   ['compare[0]', { compare: [{ key: 'k' }] }],

@@ -156,17 +156,26 @@ export class Counters {
   }
 
   /** Sends the increment in a batch, or in a transaction that also puts `receipt`. */
-  async #takeQuota(incr: Op, receipt: string | null): Promise<QuotaCall['outcome']> {
+  async #takeQuota(incr: Op & { op: 'incr' }, receipt: string | null): Promise<QuotaCall['outcome']> {
+    // Some transactions overshoot first, and take the excess back with the bounded increment.
+    const by = Number(incr.by);
+    const steps =
+      Math.abs(by) % 5 === 1
+        ? [
+            { op: 'incr', key: incr.key, by: 3 * by },
+            { ...incr, by: -2 * by },
+          ]
+        : [incr];
     const [path, body] =
       receipt === null
         ? ['batch', { ops: [incr] }]
-        : ['txn', { success: [incr, { op: 'put', key: receipt, value: '' }] }];
+        : ['txn', { success: [...steps, { op: 'put', key: receipt, value: '' }] }];
     const response = await this.#send(`/v1/${path}?timeout=1500ms`, JSON.stringify(body));
     if (response === null) return 'unknown';
     const json = JSON.parse(String(response.body));
     const error: OpResult['error'] = response.status === 200 ? json.results[0].error : json;
     if (error === undefined) return 'applied';
-    if (error.code === 'out_of_range') return 'refused';
+    if (error.code === 'out_of_range' && error.key === incr.key) return 'refused';
     if (error.status === 504) return 'unknown';
     if (!error.retryable) this.#options.failed(`counters: ${incr.key}: ${error.detail}`);
     return 'rejected';

@@ -1,4 +1,6 @@
 /** The format of counters, signed 64-bit integers in decimal as for Redis's INCRBY, and their bounds. */
+import type { BranchName, OperationPosition } from '../result.ts';
+
 export const INT64_PATTERN = /^(0|-?[1-9][0-9]{0,18})$/;
 
 export const isInt64 = (value: bigint): boolean => BigInt.asIntN(64, value) === value;
@@ -29,4 +31,17 @@ export function outOfRange(key: Uint8Array, sum: bigint, { min, max }: CounterBo
   if (bound === null) return null;
   const name = JSON.stringify(Buffer.from(key).toString('utf8', 0, 100));
   return `the counter ${name} would become ${sum}, which is ${bound}`;
+}
+
+/** Returns the sum from a detail that `outOfRange` has begun. The key comes first, and can contain the same words. */
+export const sumOutOfRange = (detail: string): bigint => BigInt(/.*" would become (-?\d+),/s.exec(detail)![1]!);
+
+/** Returns the detail of a transaction's `not_a_number`. */
+export const notANumberAt = ({ branch, index }: OperationPosition): string =>
+  `${branch}[${index}]: the value or the sum is not a decimal int64`;
+
+/** The inverse of `notANumberAt`. Returns undefined for the detail of another error. */
+export function operationOfNotANumber(detail: string): OperationPosition | undefined {
+  const [, branch, index] = /^(success|failure)\[(\d+)\]: the value or the sum/.exec(detail) ?? [];
+  return branch === undefined ? undefined : { branch: branch as BranchName, index: Number(index) };
 }

@@ -115,6 +115,8 @@ export const problemSchema = component('Problem', {
   phase: z.string().optional(),
   reason: z.string().optional(),
   outage_ms: z.int().optional().describe('How long a lost shard has been without a leader'),
+  key: z.string().optional().describe('The counter of an out_of_range'),
+  key_encoding: keyEncoding.optional(),
 });
 
 export const itemSchema = component('Item', {

@@ -182,7 +182,7 @@ export class Transaction<Then extends Results = [], Else extends Results = []> i
     return this.#add(operations.get(key));
   }
 
-  /** Writes a key, replacing its value and expiry. A branch can write each key once. */
+  /** Writes a key, replacing its value and expiry. The branch can have no other write to the key. */
   put(key: KeyInput, value: ValueInput, options: ValueOptions = {}): With<Then, Else, 'put'> {
     checkOptions(options, VALUE_OPTIONS);
     return this.#add(operations.put(key, value, options));
@@ -200,7 +200,7 @@ export class Transaction<Then extends Results = [], Else extends Results = []> i
     return this.#add(operations.delete(key));
   }
 
-  /** Adds to a counter. If it is not a number or would leave its bounds, the commit throws and applies nothing. */
+  /** Adds to a counter, possibly again. If it is not a number or leaves its bounds, the commit throws and applies nothing. */
   incr(key: KeyInput, by: number | bigint = 1, options: CounterOptions = {}): With<Then, Else, 'incr'> {
     checkOptions(options, COUNTER_OPTIONS);
     return this.#add(operations.incr(key, by, options));

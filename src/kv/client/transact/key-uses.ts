@@ -1,10 +1,11 @@
 /** The keys that one run of a `transact` function has read, and the writes that it has buffered. */
 import { isBounded, isInt64, outOfRange, parseInt64 } from '../../api/data/counter.ts';
 import { entryKey, positionOf } from '../../api/data/log-keys.ts';
+import { combineIncrements, findFailure, type Increment } from '../../api/data/repeated-increments.ts';
 import { MAX_TXN_KEYS } from '../../api/limits/cluster-limits.ts';
 import type { KeyModes } from '../calls/key-turns.ts';
 import type { ClientContext } from '../context.ts';
-import { clientError } from '../errors.ts';
+import { clientError, outOfRangeError, QuorateError } from '../errors.ts';
 import type { KeyClient } from '../keys/key-client.ts';
 import { checkNotLock } from '../keys/lock-keys.ts';
 import { type Operation, operations } from '../keys/operations.ts';
@@ -52,6 +53,20 @@ function overwrites({ op, ttl }: Operation): boolean {
   }
 }
 
+const notANumber = (key: Buffer): QuorateError =>
+  clientError('not_a_number', `the value of ${key} or the sum is not a decimal int64`);
+
+const incrementsOf = (writes: readonly Operation[]): Increment[] =>
+  writes.map(({ by, min, max }) => ({ by: BigInt(by!), min, max }));
+
+/** Returns one write with the effect of all `writes`, or null if finding it takes the key's state. */
+function combined(writes: readonly Operation[]): Operation | null {
+  if (writes.length === 1) return writes[0]!;
+  const increment = writes.every(({ op }) => op === 'incr') ? combineIncrements(incrementsOf(writes)) : null;
+  // Only the first increment can create the key, so only its expiry counts.
+  return increment && { ...writes[0]!, ...increment, by: String(increment.by) };
+}
+
 /** Applies a write to a key's state, given as the put that would produce it, or as null for a missing key. */
 export function applied(state: Operation | null, write: Operation): Operation | null {
   switch (write.op) {
@@ -65,10 +80,8 @@ export function applied(state: Operation | null, write: Operation): Operation | 
       const count = state === null ? 0n : parseInt64(state.value!.toString('latin1'));
       const sum = count === null ? null : count + BigInt(by!);
       const excess = sum === null ? null : outOfRange(write.key, sum, { min, max });
-      if (excess !== null) throw clientError('out_of_range', excess);
-      if (sum === null || !isInt64(sum)) {
-        throw clientError('not_a_number', `the value of ${write.key} or the sum is not a decimal int64`);
-      }
+      if (excess !== null) throw outOfRangeError(write.key, excess);
+      if (sum === null || !isInt64(sum)) throw notANumber(write.key);
       const value = Buffer.from(String(sum));
       return { ...(state ?? { ...created, op: 'put', contentType: 'text/plain' }), value };
     }
@@ -166,11 +179,21 @@ export class KeyUses {
     const written = [...this.#uses.values()].filter(({ writes }) => writes.length > 0 && writes[0]!.op !== 'append');
     const merge = async (use: KeyUse): Promise<Operation> => {
       const { key, writes } = use;
-      const write = writes.length === 1 ? writes[0]! : ((await this.#stateOf(use)) ?? operations.delete(key));
+      const write = combined(writes) ?? (await this.#stateOf(use)) ?? operations.delete(key);
       checkNotLock(this.#context, write.op, key, use.seen && (await use.reading));
       return write;
     };
     return [...(await Promise.all(written.map(merge))), ...this.#appends];
+  }
+
+  /** If the commit has failed on increments that were combined, returns the error of the one that caused it. */
+  causeOf(error: unknown): unknown {
+    if (!(error instanceof QuorateError) || error.key === undefined) return error;
+    const use = this.#uses.get(nameOf(Buffer.from(error.key)));
+    const sent = use !== undefined && use.writes.length > 1 ? combined(use.writes) : null;
+    if (sent === null) return error;
+    const { excess } = findFailure(sent.key, incrementsOf(use!.writes), BigInt(sent.by!), error.detail);
+    return excess === null ? notANumber(sent.key) : outOfRangeError(sent.key, excess);
   }
 
   /** Returns how the run uses its keys, for taking turns. */

@@ -51,7 +51,7 @@ export interface TransactScope {
   putJson<T>(key: KeyInput, value: T, options?: ValueOptions): void;
   delete(key: KeyInput): void;
   /**
-   * Adds to a counter. As the only use of its key, it reads nothing and so causes no conflict, even with bounds. If the
+   * Adds to a counter. If the key is only incremented, however often, nothing is read and so nothing conflicts. If a
    * result is outside `min` and `max`, `transact()` throws `out_of_range` and applies nothing.
    */
   incr(key: KeyInput, by?: number | bigint, options?: CounterOptions): void;

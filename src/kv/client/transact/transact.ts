@@ -164,7 +164,7 @@ class Attempt {
         throw new OutcomeUnknown(error.detail, null, resolve);
       }
       if (hasMoved() && hasCode(error, 'wrong_cluster')) return false;
-      throw error;
+      throw this.#keys.causeOf(error);
     }
   }
 }

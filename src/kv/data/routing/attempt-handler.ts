@@ -26,7 +26,7 @@ import type { Attempt, AttemptOwner } from './attempt.ts';
 import { decodeForwardReply, type ForwardReply } from './forward-codec.ts';
 import type { LeaderSearch } from './leader-search.ts';
 import type { Operation, WaitReason } from './operation.ts';
-import { foundOutcome, txnOutcome, writeOutcome } from './outcomes.ts';
+import { foundOutcome, txnOutcome, withCounter, writeOutcome } from './outcomes.ts';
 import type { PendingOperations } from './pending-operations.ts';
 
 const IDEMPOTENCY_CONFLICT = 'the Idempotency-Key was used for another request on this key within the last 10 minutes';
@@ -125,14 +125,20 @@ export class AttemptHandler implements AttemptOwner {
       operation.context.session?.observe(positionOf(replica, maps));
     }
     if (operation.finished) return;
-    if (isRefusal(result)) return operation.reject(maps.epoch, refusalError(result, shardName(attempt.shard)));
+    if (isRefusal(result))
+      return operation.reject(
+        maps.epoch,
+        withCounter(refusalError(result, shardName(attempt.shard)), operation.request),
+      );
     if (isWriteResult(result)) return this.#pending.finish(operation, writeOutcome(result, attempt.shard));
     switch (result.kind) {
       case 'committed':
         operation.context.session?.observe(encodePositions(result.positions, maps));
         return this.#pending.finish(operation, txnOutcome(result));
-      case 'txn_invalid':
-        return operation.reject(maps.epoch, { code: result.code, detail: result.detail });
+      case 'txn_invalid': {
+        const { kind, ...error } = result;
+        return operation.reject(maps.epoch, withCounter(error, operation.request));
+      }
       case 'blocked':
         return this.#onBlocked(attempt, result);
       case 'conflict':

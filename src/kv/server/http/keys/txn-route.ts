@@ -26,6 +26,7 @@ import { jsonResponse, problemResponse } from '../server/response.ts';
 import { txnFingerprint } from './fingerprint.ts';
 import { MAX_LIMIT } from './list-request.ts';
 import { compareSchema, parseCompares } from './txn-compare.ts';
+import { withCombinedIncrements } from './txn-increments.ts';
 
 /** See `reservationFor`. */
 const FEW_KEYS = 8;
@@ -119,7 +120,7 @@ export const txnRoute = defineRoute({
     const bytes = (): number => reservationFor(request, valueBytes, reservation.recentBytes);
     const error = reservation.trySet(bytes()) ? null : await waitForRoom(reservation, bytes, call, requirementsOf(txn));
     if (error !== null) return respond(problemResponse(error, kv.epoch()));
-    const outcome = await kv.transact(request, context);
+    const outcome = await withCombinedIncrements(request, (combined) => kv.transact(combined, context));
     const readBytes = bytesRead(outcome);
     reservation.record(readBytes);
     if (outcome.kind === 'failed') return respond(problemResponse(outcome.error, kv.epoch()));
@@ -179,7 +180,8 @@ function parseBranch(inputs: readonly Op[], field: string, valueBytes: number, s
     if (op.kind === 'get') continue;
     const name = nameOf(op);
     const earlier = written.get(name);
-    if (earlier !== undefined && !(isAppend(op) && isAppend(earlier)))
+    const isRepeatable = op.kind === 'append' || op.kind === 'incr';
+    if (earlier !== undefined && !(isRepeatable && earlier.kind === op.kind))
       return fail('invalid_body', `${field}[${i}].key: is written twice in this branch`);
     written.set(name, op);
   }

@@ -1,5 +1,6 @@
 /** Builds JSON and error responses as plain data, so that real sockets and simulated clients receive the same bytes. */
 
+import { isUtf8 } from 'node:buffer';
 import { ERRORS } from '../../../api/errors.ts';
 import type { ApiError, Failure } from '../../../api/index.ts';
 
@@ -78,6 +79,11 @@ export const escapeInJson = (json: string, characters: RegExp): string =>
 
 const NON_ASCII = /[\u0080-\uffff]/g;
 
+function keyFields(key: Buffer): { key: string; key_encoding: string } {
+  const encoding = isUtf8(key) ? 'utf8' : 'base64';
+  return { key: key.toString(encoding), key_encoding: encoding };
+}
+
 /** Serializes an RFC 9457 problem document. Its media type has no charset, so it is ASCII, which no client can misread. */
 export function problemJson(error: ApiError, options: ProblemOptions = {}): string {
   const definition = ERRORS[error.code];
@@ -96,6 +102,7 @@ export function problemJson(error: ApiError, options: ProblemOptions = {}): stri
     phase: error.phase,
     reason: error.reason,
     outage_ms: error.outageMs,
+    ...(error.key && keyFields(error.key)),
     ...options.extra,
   });
   return escapeInJson(json, NON_ASCII);

@@ -4,6 +4,7 @@ import type { GroupId } from '../../../../raft/index.ts';
 import type { LogPosition, SlotRanges } from '../../../../shardctrl/index.ts';
 import type { KvRecord, Tally, TxnRequest, WriteResult } from '../../../api/data/keys.ts';
 import type { ErrorCode } from '../../../api/errors.ts';
+import type { OperationPosition } from '../../../api/result.ts';
 import type { Blocked } from './types.ts';
 
 /** A transaction, or the part of one that concerns one shard. Only the home's part has the idempotency key. */
@@ -121,6 +122,8 @@ export interface Invalid {
   readonly kind: 'txn_invalid';
   readonly code: ErrorCode;
   readonly detail: string;
+  /** See `ApiError.operation`. */
+  readonly operation?: OperationPosition;
 }
 
 /** A member was left out of a shared commit. `deferred` needs another shared commit, and `too_large` one of its own. */

@@ -1,10 +1,12 @@
 /** Combines the evaluations of a transaction's parts into its result. */
 import type { GroupId } from '../../../../raft/index.ts';
 import { intersectSlots, type LogPosition, shardName, subtractSlots } from '../../../../shardctrl/index.ts';
+import { notANumberAt } from '../../../api/data/counter.ts';
 import type { RangeCompare, TxnOp, TxnRequest } from '../../../api/data/keys.ts';
 import { isRefusal } from '../../../api/data/op-traits.ts';
 import { rangeHolds } from '../../../api/data/range-tally.ts';
 import { MAX_TXN_RESULT_BYTES, txnRecordedBytesMax } from '../../../api/limits/cluster-limits.ts';
+import type { BranchName } from '../../../api/result.ts';
 import { slotsOfRange } from '../format/lock-ranges.ts';
 import type { Committed, Evaluation, Invalid, StepResult, Vote } from '../format/txn-types.ts';
 
@@ -88,19 +90,14 @@ export function conclude(
 }
 
 /** Returns the error of a branch that has an invalid write, or null. A `refused` result takes precedence over others. */
-function refusalIn(results: readonly StepResult[], branch: string): Invalid | null {
+function refusalIn(results: readonly StepResult[], branch: BranchName): Invalid | null {
   const refusals = results.filter(isRefusal);
   const refusal = refusals.find(({ kind }) => kind === 'refused') ?? refusals[0];
   if (refusal === undefined) return null;
-  switch (refusal.kind) {
-    case 'refused':
-      return invalid(refusal.error.code, refusal.error.detail);
-    case 'not_a_number':
-      return invalid(
-        refusal.kind,
-        `${branch}[${results.indexOf(refusal)}]: the value or the sum is not a decimal int64`,
-      );
-  }
+  const operation = { branch, index: results.indexOf(refusal) };
+  if (refusal.kind === 'not_a_number') return invalid(refusal.kind, notANumberAt(operation));
+  const { code, detail } = refusal.error;
+  return { ...invalid(code, detail), ...(code === 'out_of_range' && { operation }) };
 }
 
 /** Returns what a session must have seen of the shards that have voted: the highest position of each shard. */
