@@ -17,11 +17,11 @@ groups:
           summary: "{{ $labels.node }} receives no heartbeats from {{ $labels.peer }}, but other nodes do."
           runbook_url: docs/runbooks/alerts.md#quoratelinkdown
       - alert: QuorateScrapeFailing
-        expr: up{job=~".*quorate.*"} == 0
+        expr: up{job=~".*quorate.*"} == 0 or quorate_metrics_unreadable > 0
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "Prometheus cannot scrape {{ $labels.instance }}."
+          summary: "Prometheus cannot scrape {{ $labels.instance }}, or only in part."
           runbook_url: docs/runbooks/alerts.md#quoratescrapefailing
       - alert: QuorateClusterDown
         expr: max by (job, namespace) (up{job=~".*quorate.*", job!="quorate-mirror"}) == 0

@@ -34,6 +34,7 @@ const INPUTS: Record<string, Input[]> = {
   QuorateScrapeFailing: [
     ['up{job="quorate"}', 1, 0],
     ['up{job="other"}', 0],
+    ['quorate_metrics_unreadable{job="quorate",node="n2"}', 0],
   ],
   QuorateClusterDown: [
     ['up{job="quorate",instance="a"}', 0],

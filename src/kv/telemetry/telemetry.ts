@@ -20,7 +20,7 @@ import { DURATION_BOUNDS_MS, type DurationHistogram } from '../../raft/index.ts'
 import { systemClock } from '../client/system-ports.ts';
 import { sharedRead } from '../cluster/rpc/shared-read.ts';
 import type { NodeLogger } from './logger.ts';
-import type { Metric, Reading, Series } from './metrics/metric.ts';
+import { gauge, type Metric, type Reading, type Series } from './metrics/metric.ts';
 
 /** Concurrent scrapes share one collection, which takes many milliseconds on a node with many replicas. */
 const SCRAPE_GAP_MS = 50;
@@ -44,6 +44,15 @@ export function startTelemetry(node: string, log: Pick<NodeLogger, 'warn'>): Tel
     });
   const collect = async (): Promise<CollectionResult> => {
     const metrics = (await Promise.all(registered.map(readOrSkip))).flat();
+    const skipped = registered.length - metrics.length;
+    if (skipped > 0 && metrics.length === 0) throw new Error('no metric could be read');
+    // An alert on a metric that is missing would never fire.
+    metrics.push(
+      await read(
+        gauge('quorate_metrics_unreadable', 'Metrics missing from this scrape', () => skipped),
+        node,
+      ),
+    );
     return { resourceMetrics: { resource, scopeMetrics: [{ scope: { name: 'quorate' }, metrics }] }, errors: [] };
   };
   const exporter = new PrometheusExporter({
@@ -55,15 +64,26 @@ export function startTelemetry(node: string, log: Pick<NodeLogger, 'warn'>): Tel
   const serializer = new PrometheusSerializer(undefined, false, undefined, false, true);
   const scrape = sharedRead(systemClock, SCRAPE_GAP_MS, async () => {
     try {
-      return Buffer.from(serializer.serialize((await exporter.collect()).resourceMetrics));
-    } catch (error) {
-      return Buffer.from(`# failed to export metrics: ${error}`);
+      const { resourceMetrics, errors } = await exporter.collect();
+      if (errors.length > 0) throw errors[0];
+      return { status: 200, body: Buffer.from(serializer.serialize(resourceMetrics)) };
+    } catch (err) {
+      log.warn({ err }, 'cannot collect the metrics');
+      // With 200, Prometheus would count the scrape as a success, and no alert would fire.
+      return {
+        status: 500,
+        body: Buffer.from(`cannot collect the metrics: ${err}
+`),
+      };
     }
   });
   return {
     prometheus(_, res) {
       res.setHeader('Content-Type', 'text/plain; charset=utf-8');
-      void scrape().then((text) => res.end(text));
+      void scrape().then(({ status, body }) => {
+        res.statusCode = status;
+        res.end(body);
+      });
     },
     register: (metrics) => void registered.push(...metrics),
     close: () => provider.shutdown(),

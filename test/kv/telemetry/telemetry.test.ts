@@ -25,3 +25,24 @@ it('logs a metric that cannot be read, and exports the others', async () => {
   expect(await metricsText(telemetry)).toContain('\nintact{node="n1"} 7\n');
   expect(log.warn.mock.calls).toEqual([[{ metric: 'broken', err }, 'cannot read a metric']]);
 });
+
+it('counts the metrics that are missing from a scrape', async () => {
+  const telemetry = startTelemetry('n1', { warn() {} });
+  telemetry.register([
+    gauge('broken', 'Fails', () => Promise.reject(new Error())),
+    gauge('absent', 'Has no value', () => null),
+  ]);
+  expect(await metricsText(telemetry)).toContain('\nquorate_metrics_unreadable{node="n1"} 1\n');
+});
+
+it.each([
+  ['no metric can be read', () => Promise.reject(new Error('EMFILE'))],
+  ['a label cannot be exported', () => [[{ label: 1n }, 1]]],
+])('responds with 500 if %s', async (_, read) => {
+  const telemetry = startTelemetry('n1', { warn() {} });
+  telemetry.register([gauge('broken', 'Fails', read as never)]);
+  const { promise, resolve: end } = Promise.withResolvers();
+  const response = { statusCode: 200, setHeader() {}, end };
+  telemetry.prometheus({} as never, response as never);
+  expect([String(await promise), response.statusCode]).toEqual([expect.stringContaining('cannot collect'), 500]);
+});

@@ -118,7 +118,10 @@ function probeOperations(): Operation[] {
   const ready = { 200: json('Ready', readiness), 503: problem('Not ready') };
   const serving = z.boolean().optional().describe('Ignore the state of the replicas');
   const verbose = z.boolean().optional().describe('List the individual checks');
-  const metrics = { 200: json('Text exposition format', z.string(), 'text/plain') };
+  const metrics = {
+    200: json('Text exposition format', z.string(), 'text/plain'),
+    500: json('The collection failed', z.string(), 'text/plain'),
+  };
   return [
     probe('livez', '/livez', 'Liveness probe', live),
     probe('readyz', '/readyz', 'Readiness probe', ready, { verbose, serving }),
