@@ -28,7 +28,7 @@ bootstrap:
 # Rebuilds the replicas of a pod that has been down for this long on other pods. 0 turns that off.
 # `quorate settings rebuild-after=…` takes precedence.
 rebuildAfterSeconds: 300
-# A rollout deletes a pod even while another pod is down. If a majority depends on the deleted pod, and there is no
+# A rollout can delete a pod even while another pod is down. If a majority depends on the deleted pod, and there is no
 # spare pod for a repair, it keeps serving until the other pod is back.
 waitForMembers: true
 # The time limit of that wait or repair. A pod on which no majority depends stops within seconds.

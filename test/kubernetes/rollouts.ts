@@ -24,12 +24,13 @@ async function whileDown(release: Release, pod: string, work: () => Promise<void
   }
 }
 
-/** Kubernetes deletes the last pod although the first is down. The writer notices if that costs the majority. */
+/** The last pod is deleted although the first is down. The writer notices if that costs the majority. */
 export async function restartWithPodDown(release: Release, size: number): Promise<void> {
   assert.equal(size, 3, 'this step needs a cluster without a spare pod');
   await whileDown(release, 'quorate-0', async () => {
     await release.kubectl('rollout', 'restart', 'statefulset/quorate');
-    await release.kubectl('wait', '--for=jsonpath={.metadata.deletionTimestamp}', 'pod/quorate-2');
+    // The controller does this too, unless its feature gate MaxUnavailableStatefulSet is on.
+    await release.kubectl('delete', 'pod', 'quorate-2', '--wait=false');
     await sleep(HOLD_MS);
   });
   await release.whenRolledOut();

@@ -28,9 +28,10 @@ spec:
   replicas: {{ .Values.replicaCount }}
   ordinals: { start: {{ .Values.firstOrdinal }} }
   # No pod becomes ready alone, and OrderedReady would not recreate a pod while an earlier one is down. A rollout still
-  # deletes one pod at a time, but ignores the pods that it has not reached; see waitForMembers in values.yaml.
+  # deletes one pod at a time, but may ignore the pods that it has not reached; see waitForMembers in values.yaml.
   podManagementPolicy: Parallel
-  # Time for a restarted pod to catch up before the next one stops.
+  # Ends a rollout at a pod that crashes soon after its start. Older controllers ignore this with Parallel, so it is the
+  # startup probe that lets a pod catch up before the next one stops.
   minReadySeconds: 15
   selector:
     matchLabels:
