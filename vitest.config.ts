@@ -70,7 +70,7 @@ export default defineConfig(({ mode }) => ({
     ...(mode === 'test' ? { projects: PROJECTS } : { include: [ALL], exclude: EXCLUDED[mode] ?? [] }),
     tags: [{ name: 'slow', description: 'Runs in `npm run test:full` instead of `npm test`.' }],
     // Keeps the AWS SDK from the metadata address of a cloud's host. Child processes inherit the variable.
-    env: { AWS_EC2_METADATA_DISABLED: 'true' },
+    env: { AWS_EC2_METADATA_DISABLED: 'true', XDG_STATE_HOME: join(import.meta.dirname, '.tmp/state') },
     runner: './test/support/tier-runner.ts',
     sequence: { sequencer: LongestFirst },
     testTimeout: HANG_MS,

@@ -6,6 +6,7 @@ import { Redis } from 'ioredis';
 import { expect, it, onTestFinished } from 'vitest';
 import { parse } from 'yaml';
 import { jsonOf, rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { startFollower } from './support/follower.ts';
 import type { LocalClusterOptions } from './support/local-cluster.ts';
 import { clusterForTest, failure, outputOf, runOn } from './support/test-cluster.ts';
@@ -119,6 +120,33 @@ it('shows an overwrite in a dry run, and restores one key without its longer nei
   for (const flags of ['--exact', '--key=a --prefix=a', '--prefix=a --exact --keep-existing'])
     expect(await restore(...flags.split(' '))).toMatchObject({ exit: 2 });
   expect(await runOn(cluster, ['backup', 'log', target, '--key', 'a'])).toMatchObject(failure('is a single backup'));
+});
+
+it('keeps the writes since its first run when a restore is repeated, unless told otherwise', async () => {
+  const cluster = await clusterForTest({ nodes: 2 });
+  const client = cluster.connect();
+  const target = temporaryDirectory();
+  const keys = ['cfg/changed', 'cfg/missing', 'cfg/same'];
+  const values = () => Promise.all([...keys, 'cfg/new'].map(async (key) => (await client.get(key))?.value.toString()));
+  for (const key of keys) await client.put(key, 'saved');
+  await outputOf(cluster, ['backup', 'create', target]);
+  await Promise.all([client.put('cfg/changed', 'mistake'), client.delete('cfg/missing')]);
+  // The home is unusable, as for a service account.
+  const env = { XDG_STATE_HOME: join(target, 'manifest.json'), TMPDIR: temporaryDirectory() };
+  const restore = (...flags: string[]) =>
+    runOn(cluster, ['restore', target, '--prefix', 'cfg/', '--exact', ...flags], env);
+  await restore();
+  await Promise.all([client.put('cfg/changed', 'later'), client.put('cfg/new', 'later')]);
+  await Promise.all([client.delete('cfg/missing'), client.delete('cfg/same')]);
+  for (const flags of [['--dry-run', '--again'], []]) await restore(...flags);
+  expect(await restore()).toMatchObject({
+    exit: 0,
+    out: expect.stringContaining('skipped 4 keys that changed meanwhile'),
+    err: expect.stringContaining('unless you pass --again'),
+  });
+  expect(await values()).toEqual(['later', undefined, undefined, 'later']);
+  await restore('--again');
+  expect(await values()).toEqual(['saved', 'saved', 'saved', undefined]);
 });
 
 it('names the counter that --keep-existing keeps after a FLUSHDB, and restores every Redis type', async () => {

@@ -113,12 +113,20 @@ describe.each([
     reset();
     const at = async ({ created }: StoredPoint, ms: number) =>
       (await (await find()).open(Date.parse(created) + ms)).point.id;
-    expect([await at(chain[2]!, -1), await at(chain[2]!, 0), await at(chain[3]!, 30_000)]).toEqual(
+    expect([await at(chain[2]!, -1), await at(chain[2]!, 0), await at(chain[3]!, chain[3]!.interval_ms)]).toEqual(
       chain.slice(1).map(({ id }) => id),
     );
     const span = `nearest restorable: ${points[0]!.created} to ${chain[3]!.created}`;
     await expect(at(points[0]!, -1)).rejects.toThrow(span);
     await expect(at(chain[3]!, 600_000)).rejects.toThrow(span);
+  });
+
+  it('names the last point that exists instead of choosing it for a time whose points are missing', async () => {
+    const { chain, reset, find, files } = own;
+    reset();
+    for (const name of files.keys()) if (name.endsWith(chain[3]!.name)) files.delete(name);
+    const { created, interval_ms: intervalMs } = chain[2]!;
+    await expect((await find()).open(Date.parse(created) + intervalMs + 1)).rejects.toThrow(`pass --at ${created}`);
   });
 });
 

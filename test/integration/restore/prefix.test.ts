@@ -149,3 +149,48 @@ it('continues after an interruption, and compares a prefix in ranges if it excee
   expect(reads.mock.calls.length).toBeGreaterThan(2);
   expect(await restore()).toEqual({ writes: 0 });
 });
+
+it(
+  'completes an interrupted restore without undoing the writes since, also in ranges that it had not reached',
+  SLOW,
+  async () => {
+    const { cluster, client, restore, put, values } = await setUp(() => keyRecords(3_000));
+    const keys = Array.from({ length: 3_000 }, (_, i) => `k${i}`).sort();
+    const batch = client.batch.bind(client);
+    await cluster.settle(batch(keys.slice(2).map((key) => ({ op: 'put', key, value: 'bad' }))));
+    // The real journal is on a disk, for which simulated time does not wait.
+    const rows = new Map<string, string>();
+    const journal = {
+      isComplete: false,
+      async record(pages: AsyncIterable<[Buffer, string][]>) {
+        for await (const page of pages) for (const [key, revision] of page) rows.set(String(key), revision);
+        journal.isComplete = true;
+      },
+      recordCreated: async (created: Buffer[]) => void created.map((key) => rows.set(String(key), 'created')),
+      hasChanged: (key: Buffer, revision: string | null) =>
+        journal.isComplete && (rows.get(String(key)) ?? null) !== revision,
+    };
+    const options = { rangeBytes: 1, exact: true, journal: journal as never };
+    // Only the first key of the first batch is written.
+    const reason = new QuorateError({ code: 'no_leader', status: 503, detail: 's1 has no leader' });
+    vi.spyOn(client, 'batch').mockImplementationOnce(
+      (ops) =>
+        Promise.all(
+          ops.map(async (op) => (String(op.key) === keys[0] ? (await batch([op]))[0] : { status: 'rejected', reason })),
+        ) as never,
+    );
+    await expect(restore(options)).rejects.toMatchObject({ code: 'no_leader' });
+
+    const [created, failed, written, deleted] = [keys[0]!, keys[1]!, keys[2_998]!, keys[2_999]!];
+    for (const key of [created, deleted]) await cluster.settle(client.delete(key));
+    for (const key of [written, 'z']) await put(key, 'later');
+    expect(await restore(options)).toMatchObject({ conflict: [created, written, deleted, 'z'], writes: 2_997 });
+    expect(await values(created, failed, written, deleted, 'z')).toEqual([
+      null,
+      `value of ${failed}`,
+      'later',
+      null,
+      'later',
+    ]);
+  },
+);

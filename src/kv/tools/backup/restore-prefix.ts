@@ -17,6 +17,7 @@ import { BulkWriter, type Item, type Removal } from '../import/bulk-writer.ts';
 import { rewindingWrites } from '../log-counters.ts';
 import type { Restorable } from './archive/backup-reader.ts';
 import { namesOf, type Selection } from './archive/name-range.ts';
+import type { RestoreJournal } from './restore-journal.ts';
 
 /** The memory for live keys. A prefix with more is compared in several ranges. */
 const RANGE_BYTES = 64 * 1024 * 1024;
@@ -29,7 +30,7 @@ const EXPIRY_TOLERANCE_MS = 1_000;
 export type Difference = 'missing' | 'changed' | 'added';
 
 /**
- * - `conflict`: the key has changed since it was compared.
+ * - `conflict`: the key has changed since this run or the first one compared it.
  * - `kept`: it differs, but `keepExisting` is set, or it is the counter of a log whose later entries stay.
  * - `leased`: it has a lease in the backup or in the cluster.
  * - `expired`: its value in the backup has expired.
@@ -45,6 +46,8 @@ export interface PrefixOptions {
   readonly exact?: boolean;
   /** Count the writes as if they had succeeded, but send none. */
   readonly dryRun?: boolean;
+  /** Protects what clients have written since the first run. Without it, this run counts as the first. */
+  readonly journal?: RestoreJournal;
   readonly monotonicMs: () => number;
   /** Receives each key that differs, and each that is skipped. It must copy a key to keep it. */
   readonly onKey?: (finding: Difference | SkipReason, key: Buffer) => void;
@@ -111,6 +114,8 @@ class PrefixRestore {
   readonly #writer: BulkWriter<Item | Removal>;
   /** The keys of the current range that have not been found in the backup yet, by name. */
   readonly #live = new Map<string, LiveKey>();
+  /** The keys that have been created, but are not in the journal yet. */
+  readonly #created: Buffer[] = [];
   readonly #counts: PrefixCounts = {
     ...{ saved: 0, listed: 0, unchanged: 0, missing: 0, changed: 0, added: 0 },
     ...{ restored: 0, deleted: 0, conflict: 0, kept: 0, leased: 0, expired: 0 },
@@ -124,7 +129,7 @@ class PrefixRestore {
   }
 
   async run(backup: Restorable): Promise<PrefixCounts> {
-    const { selection, rangeBytes = RANGE_BYTES } = this.#options;
+    const { selection, journal, dryRun, rangeBytes = RANGE_BYTES } = this.#options;
     const whole = namesOf(selection);
     let [start, bytes] = [whole.start, 0];
     let cursor: string | null = null;
@@ -137,6 +142,7 @@ class PrefixRestore {
       this.#showProgress();
       if (cursor !== null && bytes < rangeBytes) continue;
       const end = cursor === null ? whole.end : `${page.items.at(-1)!.key.toString('latin1')}\0`;
+      if (!dryRun && journal?.isComplete === false) await journal.record(this.#revisions(cursor));
       for await (const records of backup.records(this.#showProgress, { start, end }))
         for (const record of records) await this.#compare(record);
       await this.#finishRange();
@@ -146,11 +152,23 @@ class PrefixRestore {
     return this.#counts;
   }
 
-  async #readPage(cursor: string | null): Promise<ListedPage> {
+  /** Yields the revisions of all live keys: those of the first range, and those from `cursor` on. */
+  async *#revisions(cursor: string | null): AsyncGenerator<(readonly [Buffer, string])[]> {
+    const known = [...this.#live];
+    for (let at = 0; at < known.length; at += PAGE_KEYS)
+      yield known.slice(at, at + PAGE_KEYS).map(([name, { revision }]) => [Buffer.from(name, 'latin1'), revision]);
+    while (cursor !== null) {
+      const page = await this.#readPage(cursor, true);
+      yield page.items.map(({ key, revision }) => [key, revision] as const);
+      cursor = page.cursor;
+    }
+  }
+
+  async #readPage(cursor: string | null, keysOnly = false): Promise<ListedPage> {
     const { client, selection } = this.#options;
     const { kind, bytes } = selection;
     if (kind === 'prefix')
-      return client.listPage({ prefix: bytes, pageSize: PAGE_KEYS, atomic: false, cursor: cursor ?? undefined });
+      return client.listPage({ prefix: bytes, pageSize: PAGE_KEYS, atomic: false, keysOnly, cursor });
     const found = await client.get(bytes);
     return { items: found === null ? [] : [{ ...found, key: bytes }], cursor: null };
   }
@@ -209,15 +227,27 @@ class PrefixRestore {
       if (digest !== null && this.#options.exact) await this.#write({ key, value: null, ifRevision: revision });
     }
     this.#live.clear();
-    await this.#writer.flush();
+    await this.#journaled(this.#writer.flush());
   }
 
   async #write(write: Item | Removal): Promise<void> {
-    if (this.#options.dryRun) this.#settle(write, true);
-    else await this.#writer.add(write);
+    if (this.#options.journal?.hasChanged(write.key, write.ifRevision ?? null)) this.#settle(write, false);
+    else if (this.#options.dryRun) this.#settle(write, true);
+    else await this.#journaled(this.#writer.add(write));
   }
 
-  #settle({ key, value }: Item | Removal, isApplied: boolean): void {
+  /** Records the created keys also if the others of their batch have failed. */
+  async #journaled(writing: Promise<void>): Promise<void> {
+    try {
+      await writing;
+    } finally {
+      const created = this.#created.splice(0);
+      if (created.length > 0) await this.#options.journal?.recordCreated(created);
+    }
+  }
+
+  #settle({ key, value, ifRevision }: Item | Removal, isApplied: boolean): void {
+    if (isApplied && ifRevision === null && !this.#options.dryRun) this.#created.push(key);
     if (isApplied) this.#counts[value === null ? 'deleted' : 'restored']++;
     else this.#report('conflict', key);
     if ((this.#counts.restored + this.#counts.deleted) % PAGE_KEYS === 0) this.#showProgress();

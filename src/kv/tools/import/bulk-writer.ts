@@ -112,10 +112,12 @@ export class BulkWriter<T extends Item | Removal = Item> {
     }
     const results = await this.#client.batch(items.map(operationOf));
     this.#written += results.filter(({ status }) => status === 'fulfilled').length;
+    let failure: Error | undefined;
     for (const [index, result] of results.entries()) {
       if (result.status === 'rejected' && result.reason.code !== 'precondition_failed')
-        throw this.#errorOf(result.reason, items[index]!);
-      this.#onResult?.(items[index]!, result.status === 'fulfilled');
+        failure ??= this.#errorOf(result.reason, items[index]!);
+      else this.#onResult?.(items[index]!, result.status === 'fulfilled');
     }
+    if (failure !== undefined) throw failure;
   }
 }

@@ -15,10 +15,11 @@ import type { GlobalOptions } from '../../args/options.ts';
 import { confirmChange } from '../../common/confirm.ts';
 import { CliError } from '../../common/errors.ts';
 import { printWithLists, SpooledList } from '../../common/long-lists.ts';
-import { print, warn } from '../../common/output.ts';
+import { info, print, warn } from '../../common/output.ts';
 import { keyFields, keyLines, plural, printable, scopeText } from '../../render/format.ts';
 import { withStatus } from '../../render/progress-line.ts';
 import { withClient } from '../with-client.ts';
+import { openJournal } from './journal.ts';
 import type { Chosen } from './restore-all.ts';
 
 /** For each finding, in the table format. */
@@ -26,7 +27,9 @@ const KEYS_SHOWN = 100;
 
 type Finding = Difference | SkipReason;
 type Arguments = GlobalOptions &
-  Readonly<Record<'keepExisting' | 'exact' | 'dryRun' | 'fromOtherCluster' | 'yes', boolean>>;
+  Readonly<Record<'keepExisting' | 'exact' | 'dryRun' | 'fromOtherCluster' | 'again' | 'yes', boolean>> & {
+    readonly at: string | undefined;
+  };
 
 function summaryOf({ dryRun, exact }: Arguments, counts: PrefixCounts, created: string): string {
   const [restored, deleted, kept, skipped] = dryRun
@@ -61,8 +64,13 @@ function findingLines(args: Arguments, counts: PrefixCounts, samples: Map<Findin
 }
 
 /** With the backup of an unrelated cluster, every live key counts as added since, and `--exact` would delete them all. */
-async function checkOrigin(args: Arguments, client: QuorateClient, { backup, points }: Chosen): Promise<void> {
-  const [origin, clusterId] = [backup.manifest.cluster_id, await readClusterId(client)];
+async function checkOrigin(
+  args: Arguments,
+  client: QuorateClient,
+  clusterId: string,
+  { backup, points }: Chosen,
+): Promise<void> {
+  const origin = backup.manifest.cluster_id;
   if (origin === clusterId) return;
   const problem = `the backup is of cluster ${origin}, not of this one (${clusterId})`;
   if (!args.exact || args.fromOtherCluster || (await isOfAncestor(client, backup, points))) return warn(problem);
@@ -95,6 +103,15 @@ export async function restorePart(args: Arguments, chosen: Chosen, selection: Se
     else skipped.add({ ...keyFields(key), reason: finding });
   };
   const counts = await withClient(args, async (client) => {
+    const clusterId = await readClusterId(client);
+    await checkOrigin(args, client, clusterId, chosen);
+    const identity = [clusterId, selection.kind, selection.bytes.toString('hex'), exact, keepExisting];
+    await using journal = await openJournal(identity, backup, args);
+    if (journal.isComplete) {
+      info(
+        `this restore first ran at ${journal.firstRun!.started}; keys that were written or deleted since stay as they are, unless you pass --again`,
+      );
+    }
     const run = (options: Pick<PrefixOptions, 'dryRun' | 'onKey'>) =>
       withStatus(null, (show) => {
         const onProgress = ({ listed, saved, restored, deleted }: PrefixCounts): void => {
@@ -102,13 +119,21 @@ export async function restorePart(args: Arguments, chosen: Chosen, selection: Se
           show(`keys read: ${listed} live, ${saved} from the backup${written}`);
         };
         const monotonicMs = () => performance.now();
-        return restorePrefix(backup, { client, selection, keepExisting, exact, monotonicMs, onProgress, ...options });
+        return restorePrefix(backup, {
+          client,
+          selection,
+          keepExisting,
+          exact,
+          journal,
+          monotonicMs,
+          onProgress,
+          ...options,
+        });
       });
-    await checkOrigin(args, client, chosen);
     await confirmChange(client, args.yes || dryRun, async () =>
       changeText(selection, await run({ dryRun: true }), created),
     );
-    return run({ dryRun, onKey });
+    return await run({ dryRun, onKey });
   });
   if (counts.saved === 0) {
     const problem = `the backup has no ${selection.kind === 'key' ? 'such key' : 'key with this prefix'} as of ${created}`;

@@ -49,6 +49,10 @@ export const restoreCommand = (yargs: Argv<GlobalOptions>) =>
         .option('exact', booleanOption('With --prefix or --key, also delete keys that were added since'))
         .option('from-other-cluster', booleanOption('Allow --exact with a backup of an unrelated cluster'))
         .option('keep-existing', booleanOption('With --prefix or --key, write only missing keys'))
+        .option(
+          'again',
+          booleanOption('With --prefix or --key, also undo the writes since an earlier run of this restore'),
+        )
         .option('access', booleanOption("Add the backup's roles and tokens (--no-access leaves them out)", true))
         .option('settings', booleanOption("Apply the backup's cluster settings (--no-settings leaves them out)", true))
         .option('abort', booleanOption('Discard an unfinished restore and reopen the empty cluster'))
@@ -61,8 +65,8 @@ export const restoreCommand = (yargs: Argv<GlobalOptions>) =>
       const target = args.target as string | undefined;
       const selection = selectionOf(args);
       if (args.exact && args.keepExisting) throw new UsageError('--exact: cannot be used with --keep-existing');
-      if ((args.exact || args.keepExisting) && selection === null)
-        throw new UsageError(`${args.exact ? '--exact' : '--keep-existing'}: requires --prefix or --key`);
+      const partFlag = (['exact', 'keep-existing', 'again'] as const).find((name) => args[name]);
+      if (partFlag && selection === null) throw new UsageError(`--${partFlag}: requires --prefix or --key`);
       if (args.abort) {
         if (target !== undefined || selection !== null)
           throw new UsageError('--abort: takes no target and no --prefix or --key');

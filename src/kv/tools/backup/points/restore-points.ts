@@ -1,5 +1,4 @@
 /** Chooses and verifies the restore points of a target. Every method rejects with `BackupError`. */
-import { overdueAfterMs } from '../../../api/admin/backup.ts';
 import type { ProgressListener } from '../archive/backup-reader.ts';
 import { isDamage } from '../archive/manifest.ts';
 import { BackupError, type Storage } from '../archive/target.ts';
@@ -73,9 +72,15 @@ export class RestorePoints {
     const between = after && (await this.#read(after).catch(() => null))?.previous?.name;
     if (between && between !== before.name && parseName(between)!.createdMs <= atMs)
       throw this.#outside(atMs, `${between} is missing`);
-    // The last point of a span stands for the time until the next one was due. The next of the newest may be late.
+    // The last point of a span stands for the time until the next one was due. Nothing shows whether later points were
+    // never written or have been lost, so the operator must choose to lose the writes since.
     const { interval_ms: intervalMs } = await this.#read(before);
-    if (atMs - before.createdMs > (after ? intervalMs : overdueAfterMs(intervalMs))) throw this.#outside(atMs);
+    if (atMs - before.createdMs > intervalMs) {
+      const cause = 'it is outside the restorable spans, because points are missing or were never written';
+      const advice =
+        before.span === null ? '' : `; for the last state before it, pass --at ${timeText(before.createdMs)}`;
+      throw new BackupError(this.#outside(atMs, cause).message + advice);
+    }
     return before;
   }
 
