@@ -1,7 +1,7 @@
 /** Builds the yargs parser and runs a command line. Commands import heavy modules lazily, to keep startup fast. */
 
 import yargs, { type Argv } from 'yargs';
-import { flagName, SETTINGS } from '../config/config-settings.ts';
+import { flagName, quotedVariable, SETTINGS } from '../config/config-settings.ts';
 import { readVersion } from '../config/resources/version.ts';
 import {
   beforeSeparator,
@@ -140,6 +140,8 @@ function usageError(args: readonly string[], reported: string): UsageError {
 }
 
 function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOptions> {
+  const quoted = quotedVariable(env);
+  if (quoted !== null) throw new UsageError(quoted);
   if (hasHiddenHelpFlag(args)) throw usageError(args, 'put keys and values that start with - after --');
   if (!isCompletion(args) && beforeSeparator(args).some((arg) => arg === '--help' || arg === '-h')) {
     // For an unknown command, yargs would print the general help and exit with 0.

@@ -18,6 +18,7 @@ import {
   VALUE_BYTES_DEFAULT,
 } from '../api/limits/cluster-limits.ts';
 import { bytesOfSize } from '../api/text/byte-size.ts';
+import { unknownFieldHint } from './config-settings.ts';
 
 const LOG_LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent'] as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];
@@ -189,21 +190,17 @@ const EXPECTED: Readonly<Record<string, string>> = {
   boolean: 'true or false',
 };
 
-function unknownField(path: string, keys: readonly string[]): string {
-  const field = path === '' ? keys[0] : `${path}.${keys[0]}`;
-  return `${field}: unknown field`;
-}
-
 /** Formats a zod issue as `field: problem`. */
 export function describeIssue(issue: z.core.$ZodIssue): string {
   const path = issue.path.join('.');
   switch (issue.code) {
     case 'unrecognized_keys':
-      return unknownField(path, issue.keys);
+      return `${[...issue.path, issue.keys[0]].join('.')}: unknown field${unknownFieldHint(issue.path.map(String), issue.keys[0]!)}`;
     case 'invalid_type': {
       if (issue.input === undefined) return `${path}: is required`;
       const expected = EXPECTED[issue.expected] ?? issue.expected;
-      return `${path || 'configuration'}: must be ${expected}, not ${typeName(issue.input)}`;
+      const hint = issue.expected === 'string' && issue.input === null ? '; put text such as null or ~ in quotes' : '';
+      return `${path || 'configuration'}: must be ${expected}, not ${typeName(issue.input)}${hint}`;
     }
     case 'invalid_value':
       return `${path}: must be one of ${issue.values.join(', ')}, not ${typeName(issue.input)}`;

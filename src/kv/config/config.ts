@@ -3,7 +3,7 @@
  * for `quorate config print`. See docs/operators/configuration.md.
  */
 import { DEFAULT_LATENCY_MS } from '../api/limits/cluster-limits.ts';
-import { readConfigFile } from './config-file.ts';
+import { type ConfigContent, readConfigFile } from './config-file.ts';
 import {
   bootstrapOf,
   type CheckedConfig,
@@ -13,7 +13,14 @@ import {
   type LogLevel,
   replicasOf,
 } from './config-schema.ts';
-import { environmentName, flagName, parseSettingText, SETTINGS, unknownVariable } from './config-settings.ts';
+import {
+  environmentName,
+  flagName,
+  parseSettingText,
+  parseVariableText,
+  SETTINGS,
+  unknownVariable,
+} from './config-settings.ts';
 import { expandHome } from './home-path.ts';
 
 export type { LogLevel } from './config-schema.ts';
@@ -140,6 +147,17 @@ function write(tree: Fields, path: string, value: unknown): void {
   at[last] = value;
 }
 
+/** Returns the file's settings. Those that hold text are taken as written, or the node ID `02` would become `2`. */
+function treeOf({ data, asWritten }: ConfigContent): Fields {
+  const tree = structuredClone(data) as Fields;
+  for (const { path, kind } of SETTINGS) {
+    const written = read(asWritten, path);
+    if (written !== undefined && kind !== 'size' && kind !== 'integer' && kind !== 'boolean')
+      write(tree, path, written);
+  }
+  return tree;
+}
+
 interface Overlay {
   readonly sources: Map<string, { readonly source: ConfigSource; readonly origin: string }>;
   readonly error: string | null;
@@ -156,7 +174,7 @@ function overlay(tree: Fields, { file, env, flags }: ConfigSources): Overlay {
     ] as const;
     for (const { source, origin, text } of layers) {
       if (text === undefined) continue;
-      const parsed = parseSettingText(kind, text);
+      const parsed = source === 'flag' ? parseSettingText(kind, text) : parseVariableText(kind, text);
       if (!parsed.ok) return { sources, error: `${path}: ${parsed.error} (${origin})` };
       write(tree, path, parsed.value);
       sources.set(path, { source, origin });
@@ -252,21 +270,23 @@ function effectiveValues(checked: CheckedConfig, config: NodeConfig): Fields {
 
 /** Returns the validated configuration, or a one-line error that names the field. Never throws. */
 export function loadNodeConfig(sources: ConfigSources): LoadedConfig {
-  const file = sources.file === undefined ? { ok: true as const, data: {} } : readConfigFile(sources.file);
-  if (!file.ok) return file;
+  const file = sources.file === undefined ? null : readConfigFile(sources.file);
+  if (file?.ok === false) return file;
   const stray = unknownVariable(sources.env);
-  if (stray !== null) return { ok: false, error: `${stray}: unknown environment variable` };
+  if (stray !== null) return { ok: false, error: stray };
 
-  const tree = structuredClone(file.data) as Fields;
+  const tree = file === null ? {} : treeOf(file);
   const { sources: origins, error: overlayError } = overlay(tree, sources);
   const error = overlayError ?? expandPaths(tree);
   if (error !== null) return { ok: false, error };
 
   const checked = configSchema.safeParse(tree, { reportInput: true });
   if (!checked.success) {
-    const issue = checked.error.issues[0];
-    if (issue === undefined) throw new Error('invariant: a failed parse has an issue');
-    return { ok: false, error: describeIssue(issue) };
+    const { issues } = checked.error;
+    // A misspelled field is also reported as a missing one, which does not lead to the mistake.
+    const unknown = issues.find((issue) => issue.code === 'unrecognized_keys');
+    const place = unknown && file ? `${file.placeOf(unknown.path, unknown.keys[0]!)}: ` : '';
+    return { ok: false, error: place + describeIssue(unknown ?? issues[0]!) };
   }
   const config = toNodeConfig(checked.data);
   const conflict = checkCombinations(checked.data, config.listen, config.advertise);

@@ -10,6 +10,7 @@ import {
 } from '../../../src/kv/api/limits/cluster-limits.ts';
 import { commonSettingsOf } from '../../../src/kv/config/common-settings.ts';
 import { loadNodeConfig } from '../../../src/kv/config/config.ts';
+import { environmentName } from '../../../src/kv/config/config-settings.ts';
 import {
   decodeControllerCommand,
   encodeControllerCommand,
@@ -144,6 +145,32 @@ describe('valid configuration', () => {
     expect(loaded.config.bootstrap).toBeNull();
   });
 
+  test('takes text as it is written, even if YAML would read a number or a boolean', () => {
+    const text = `
+      id: &me 02
+      data_dir: 1.10
+      labels: { 007: 1e3, rack: 0x1F, ssd: True, null: .inf, ~: 12345678901234567890 }
+      bootstrap: { nodes: { *me : h:1, 2: h:2, 7e2: h:3, FALSE: h:4 }, shards: 04, auto_replace: true }
+      http: { allowed_hosts: [10.10] }
+      limits: { value_bytes: 2.097152e+06 }`;
+    const loaded = load(text);
+    if (!loaded.ok) throw new Error(loaded.error);
+    expect(loaded.config).toMatchObject({
+      id: '02',
+      dataDir: '1.10',
+      labels: { '007': '1e3', rack: '0x1F', ssd: 'True', null: '.inf', '~': '12345678901234567890' },
+      bootstrap: { nodes: { '02': 'h:1', 2: 'h:2', '7e2': 'h:3', FALSE: 'h:4' }, shards: 4, autoReplace: true },
+      http: { allowedHosts: ['10.10'] },
+      limits: { valueBytes: 2_097_152 },
+    });
+  });
+
+  test('keeps quotes and # within a variable, and drops the spaces around a label', () => {
+    expect(load(EXAMPLE, { QUORATE_DATA_DIR: "/ada's disk#2", QUORATE_LABELS: 'zone = a, rack=19"' })).toMatchObject({
+      config: { dataDir: "/ada's disk#2", labels: { zone: 'a', rack: '19"' } },
+    });
+  });
+
   test('loads from the environment alone', () => {
     const loaded = loadNodeConfig({
       env: {
@@ -239,12 +266,14 @@ describe('invalid configuration', () => {
   const nodes = (text: string) => EXAMPLE.replace(/nodes: \{.*\}/, `nodes: ${text}`);
 
   test.each<[string, string, string]>([
-    ['unknown field', `${EXAMPLE}colour: red\n`, 'colour: unknown field'],
-    ['unknown nested field', EXAMPLE.replace('heartbeat_ms', 'hartbeat_ms'), 'raft.hartbeat_ms: unknown field'],
     ['missing id', without('id'), 'id: is required'],
     ['missing data_dir', without('data_dir'), 'data_dir: is required'],
     ['empty data_dir', EXAMPLE.replace('/var/lib/quorate', '""'), 'data_dir: must be a directory path, not ""'],
-    ['a number as id', EXAMPLE.replace('id: n1', 'id: 1'), 'id: must be a string, not 1'],
+    [
+      'null as id',
+      EXAMPLE.replace('id: n1', 'id: null'),
+      'id: must be a string, not null; put text such as null or ~ in quotes',
+    ],
     [
       'a slash in the id',
       EXAMPLE.replace('id: n1', 'id: a/b'),
@@ -376,7 +405,62 @@ describe('invalid configuration', () => {
     expect(errorOf(EXAMPLE, {}, { labels: 'zone' })).toBe(
       'labels: must have the form name=value,name=value, not "zone" (--labels)',
     );
-    expect(errorOf(EXAMPLE, { QUORATE_LISTN_HTTP: 'x' })).toBe('QUORATE_LISTN_HTTP: unknown environment variable');
+    expect(errorOf(EXAMPLE, { QUORATE_LISTN_HTTP: 'x' })).toBe(
+      'QUORATE_LISTN_HTTP: unknown environment variable; did you mean QUORATE_LISTEN_HTTP?',
+    );
+  });
+
+  test.each([
+    ['colour: red', '2: colour: unknown field'],
+    ['data-dir: d', '2: data-dir: unknown field; did you mean data_dir?'],
+    ['dataDir: d', '2: dataDir: unknown field; did you mean data_dir?'],
+    ['boostrap:\n  shards: 2', '2: boostrap: unknown field; did you mean bootstrap?'],
+    ['raft:\n  hartbeat_ms: 5', '3: raft.hartbeat_ms: unknown field; did you mean raft.heartbeat_ms?'],
+    ['raft: { heartbeat: 5 }', '2: raft.heartbeat: unknown field; did you mean raft.heartbeat_ms?'],
+    ['tls: { cert: a }', '2: tls.cert: unknown field; did you mean tls.cert_file?'],
+    ['shards: 4', '2: shards: unknown field; did you mean bootstrap.shards?'],
+    ['log:\n  insecure: true', '3: log.insecure: unknown field; did you mean insecure?'],
+    ['log.level: warn', '2: log.level: unknown field; write it as log: { level: … }'],
+  ])('names the file, the line and the likely meaning of %j', (text, error) => {
+    const file = fileOf(`id: n1\n${text}\n`);
+    expect(loadNodeConfig({ file, env: {}, flags: {} })).toEqual({ ok: false, error: `${file}:${error}` });
+  });
+
+  test.each([
+    ['data_dir', '"/data"'],
+    ['data_dir', "'/data'"],
+    ['data_dir', '“/data”'],
+    ['data_dir', '"/data" # disk'],
+    ['auth.root_token_file', '""'],
+    ['advertise.http', '"h:1'],
+    ['labels', '"zone=a,host=b"'],
+    ['labels', "zone=a,host='b'"],
+    ['bootstrap.nodes', 'n1="h:1",n2="h:2"'],
+    ['cors.origins', 'https://a, "https://b"'],
+    ['bootstrap.shards', '"4"'],
+    ['insecure', "'true'"],
+    ['memory', '"1GiB"'],
+  ])('rejects the quotes that no shell has removed from %s=%s', (path, text) => {
+    const error = new RegExp(`^${path}: .*remove the quotes`);
+    expect(errorOf(EXAMPLE, { [environmentName(path)]: text })).toMatch(error);
+    expect(errorOf(EXAMPLE, {}, { [path]: text })).toMatch(error);
+  });
+
+  test.each([
+    ['QUORATE_DATA_DIR', '/data # disk', 'comment'],
+    ['QUORATE_LABELS', 'zone=a # west', 'comment'],
+    ['QUORATE_DATA_DIR', ' /data', 'white space'],
+    ['QUORATE_DATA_DIR', '/data\r', 'white space'],
+  ])('rejects the rest of a line in %s=%j', (name, text, reason) => {
+    expect(errorOf(EXAMPLE, { [name]: text })).toContain(reason);
+  });
+
+  test.each(['id: n1\n\n---\nid: n2\n', '---\nid: n1\n---\n'])('names the second document of %j', (text) => {
+    expect(errorOf(text)).toMatch(/^\S+\.yaml:3: a second YAML document begins here; [^()]+$/);
+  });
+
+  test('rejects a key that is repeated in another spelling', () => {
+    expect(errorOf(nodes('{ 1: "h:1", "1": "h:2", n1: "h:3" }'))).toMatch(/yaml:8: invalid YAML: .*unique/);
   });
 
   test('reports a missing file or invalid YAML', () => {

@@ -2,7 +2,7 @@
 
 import type { Argv } from 'yargs';
 import type { ConfigSources } from '../../config/config.ts';
-import { flagName, SETTINGS } from '../../config/config-settings.ts';
+import { environmentName, flagName, SETTINGS } from '../../config/config-settings.ts';
 import { valueOption } from '../args/options.ts';
 import { CliError } from '../common/errors.ts';
 
@@ -34,7 +34,9 @@ export async function loadConfig(args: object) {
   const sources = configSources(args, process.env);
   const loaded = loadNodeConfig(sources);
   if (loaded.ok) return loaded;
-  const needsFile = sources.file === undefined && Object.values(sources.flags).every((value) => value === undefined);
+  const needsFile =
+    sources.file === undefined &&
+    SETTINGS.every(({ path }) => (sources.flags[path] ?? sources.env[environmentName(path)]) === undefined);
   const hint = "; pass a configuration file with --config FILE, or run 'quorate dev' for a local cluster";
   throw new CliError(loaded.error + (needsFile ? hint : ''));
 }

@@ -54,6 +54,24 @@ describe('input', () => {
   });
 });
 
+describe('variables with quotes', () => {
+  const NAMES = 'ENDPOINTS CA CLUSTER_ID TOKEN TOKEN_FILE TO_CA TO_TOKEN FROM_PASSWORD CONFIG OUTPUT LEVELDB';
+
+  test.each(NAMES.split(' '))('rejects QUORATE_%s, and does not print it', async (name) => {
+    for (const text of ['"hunter2"', "'hunter2'"]) {
+      const { exit, err } = await runInProcess(['config', 'print'], { env: { [`QUORATE_${name}`]: text } });
+      expect([exit, err]).toEqual([2, expect.stringMatching(`^quorate: QUORATE_${name}: .*remove the quotes`)]);
+      expect(err).not.toContain('hunter2');
+    }
+  });
+
+  test('accepts them in a password, and in the value of a lock', async () => {
+    const env = { QUORATE_FROM_PASSWORD: '"a,"b', QUORATE_LOCK_VALUE: '"a"' };
+    const { exit } = await runInProcess(['import', '--dry-run'], { env, stdin: '{"key":"a","value":""}' });
+    expect(exit).toBe(0);
+  });
+});
+
 describe('on a terminal', () => {
   const HOSTILE = 'a\x1b]52;c;aGk=\x07\x1b[8m\x9b2J\rb\u202e';
   const headers = { 'Content-Type': 'text/plain', ETag: '"7"', 'X-Quorate-Version': '1', 'X-Quorate-Shard': 's1' };
