@@ -7,6 +7,8 @@ import { run } from '../../../src/kv/cli/program.ts';
 import { type CliResult, cleanEnvironment, type RunOptions } from './run-cli.ts';
 
 interface InProcessOptions extends RunOptions {
+  /** Instead of `stdin`: the descriptor of a file, as with `< FILE`. */
+  readonly stdinFd?: number;
   /** Whether stdin is a terminal. */
   readonly isTerminal?: boolean;
   /** Whether stdout is a terminal. */
@@ -16,12 +18,12 @@ interface InProcessOptions extends RunOptions {
 /** Like `runCli`, but captures this process's standard streams. Not for commands that print help or exit. */
 export async function runInProcess(
   args: readonly string[],
-  { stdin = '', env, isTerminal = false, toTerminal = false }: InProcessOptions = {},
+  { stdin = '', stdinFd, env, isTerminal = false, toTerminal = false }: InProcessOptions = {},
 ): Promise<CliResult> {
   const out: Buffer[] = [];
   const err: Buffer[] = [];
   const original = { env: process.env, exitCode: process.exitCode };
-  const input = Object.assign(Readable.from([Buffer.from(stdin)]), { isTTY: isTerminal });
+  const input = Object.assign(Readable.from([Buffer.from(stdin)]), { isTTY: isTerminal, fd: stdinFd });
   const spies = [
     vi.spyOn(process.stdout, 'write').mockImplementation((data) => out.push(Buffer.from(data)) > 0),
     vi.spyOn(process.stderr, 'write').mockImplementation((data) => err.push(Buffer.from(data)) > 0),

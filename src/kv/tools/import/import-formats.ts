@@ -1,5 +1,5 @@
 /** Parses the inputs of `quorate import` as streams. Every error names its position in the input. */
-import { JSONParser } from '@streamparser/json';
+import { JSONParser, TokenType } from '@streamparser/json';
 import * as z from 'zod';
 import { expiryTimeFault } from '../../api/data/expiry-time.ts';
 import { keyFields, valueFields } from '../../api/data/ops.ts';
@@ -8,6 +8,7 @@ import { decodeText } from '../../api/text/base64.ts';
 import { parseJsonText } from '../../api/text/json.ts';
 import { decodeUtf8, decodeUtf8Stream } from '../../api/text/utf8.ts';
 import type { Item } from './bulk-writer.ts';
+import { ExportTally } from './export-marks.ts';
 import type { SkippedKeys } from './skipped-keys.ts';
 
 export interface InputItem extends Item {
@@ -28,6 +29,8 @@ const lineSchema = z.strictObject({
   lease: z.string().nullish(),
   revision: z.unknown().optional(),
   version: z.unknown().optional(),
+  export_mark: z.uint32().nullish(),
+  export_end: z.object({ lines: z.int().min(1), marks: z.uint32() }).nullish(),
 });
 
 /** etcd omits empty values. Its JSON gateway writes numbers as strings. */
@@ -60,45 +63,76 @@ function itemOf(fields: z.output<typeof lineSchema>, position: string): InputIte
   return { ...item, expiresAtMs };
 }
 
-/** `node:readline` would replace invalid UTF-8 silently, and has no limit on the length of a line. */
-async function* splitLines(
-  input: AsyncIterable<Buffer>,
-): AsyncGenerator<readonly [position: string, line: Buffer, isLast?: true]> {
+type Line = readonly [position: string, bytes: Buffer, isLast?: true];
+
+/**
+ * Yields the lines that end in each chunk. `node:readline` would replace invalid UTF-8 silently, and has no limit on
+ * the length of a line.
+ */
+async function* splitLines(input: AsyncIterable<Buffer>): AsyncGenerator<Line[]> {
   let number = 1;
   let parts: Buffer[] = [];
   let lineBytes = 0;
-  for await (let chunk of input) {
-    for (let end = chunk.indexOf(NEWLINE); end >= 0; end = chunk.indexOf(NEWLINE)) {
-      yield [`line ${number++}`, Buffer.concat([...parts, chunk.subarray(0, end)])];
-      chunk = chunk.subarray(end + 1);
+  for await (const chunk of input) {
+    const lines: Line[] = [];
+    let start = 0;
+    for (let end = chunk.indexOf(NEWLINE); end >= 0; end = chunk.indexOf(NEWLINE, start)) {
+      const tail = chunk.subarray(start, end);
+      lines.push([`line ${number++}`, parts.length === 0 ? tail : Buffer.concat([...parts, tail])]);
+      start = end + 1;
       parts = [];
       lineBytes = 0;
     }
-    parts.push(chunk);
-    lineBytes += chunk.length;
+    yield lines;
+    parts.push(chunk.subarray(start));
+    lineBytes += chunk.length - start;
     if (lineBytes > MAX_LINE_BYTES) throw new Error(`line ${number}: is longer than ${MAX_LINE_BYTES} bytes`);
   }
-  yield [`line ${number}`, Buffer.concat(parts), true];
+  yield [[`line ${number}`, Buffer.concat(parts), true]];
+}
+
+/** Recognizes other forms of JSON by their first line, for which "is not valid JSON" would be misleading. */
+function otherForm(text: string, isLast: boolean): string | null {
+  if (text.startsWith('[')) return "begins a JSON array; write one object per line, as with jq -c '.[]'";
+  if (text !== '{' || isLast) return null;
+  return 'begins an object of several lines; write one object per line, as with jq -c, or add --format etcd for a dump of etcd';
 }
 
 /**
  * Reads one list item per line, as `quorate export` writes them. Skips blank lines, and items with a lease, which would
  * become permanent without it.
+ * @param tally receives the marks of an export's lines
+ * @throws at the end, unless `partial` is set, if the input is empty or an export in it is not whole
  */
-export async function* readJsonLines(input: AsyncIterable<Buffer>, skipped: SkippedKeys): AsyncGenerator<InputItem> {
-  for await (const [position, line, isLast] of splitLines(input)) {
-    const text = decodeUtf8(line, position).trim();
-    if (text.startsWith('{"header":')) throw new Error(`${position}: is the output of etcdctl; add --format etcd`);
-    if (text === '') continue;
-    const fields = validate(
-      lineSchema,
-      isLast ? parseLastLine(text, position) : parseJsonText(text, position),
-      position,
-    );
-    const item = itemOf(fields, position);
-    if (fields.lease) skipped.add('lease', item.key);
-    else yield item;
+export async function* readJsonLines(
+  input: AsyncIterable<Buffer>,
+  skipped: SkippedKeys,
+  { partial = false, tally = new ExportTally() } = {},
+): AsyncGenerator<InputItem> {
+  let isEmpty = true;
+  for await (const lines of splitLines(input)) {
+    for (const [position, line, isLast = false] of lines) {
+      const text = decodeUtf8(line, position).trim();
+      if (text.startsWith('{"header":')) throw new Error(`${position}: is the output of etcdctl; add --format etcd`);
+      if (text === '') continue;
+      const form = isEmpty ? otherForm(text, isLast) : null;
+      if (form !== null) throw new Error(`${position}: ${form}`);
+      isEmpty = false;
+      const json = isLast ? parseLastLine(text, position) : parseJsonText(text, position);
+      const fields = validate(lineSchema, json, position);
+      if (typeof fields.export_mark === 'number') tally.addLine(fields.export_mark);
+      if (fields.export_end) tally.addEnd(fields.export_end);
+      const item = itemOf(fields, position);
+      if (fields.lease) skipped.add('lease', item.key);
+      else yield item;
+    }
   }
+  if (partial) return;
+  if (isEmpty)
+    throw new Error(
+      'the input is empty, as after an export that failed or found no keys; to accept that, add --partial',
+    );
+  if (tally.fault !== null) throw new Error(`the export is incomplete: ${tally.fault}; to accept that, add --partial`);
 }
 
 /** An export that has failed or was interrupted ends within a line. */
@@ -110,6 +144,37 @@ function parseLastLine(text: string, position: string): unknown {
   }
 }
 
+/**
+ * The JSON parser drops U+FEFF within strings, also if it is escaped, so damaged base64 would pass as valid. This
+ * replaces it with U+FFFD, which the parser keeps.
+ */
+async function* withoutByteOrderMarks(texts: AsyncIterable<string>): AsyncGenerator<string> {
+  let openEscape = '';
+  for await (const next of texts) {
+    const text = openEscape + next;
+    openEscape = /\\(?:u\w{0,3})?$/.exec(text.slice(-5))?.[0] ?? '';
+    yield text
+      .slice(0, text.length - openEscape.length)
+      .replaceAll('\ufeff', '\ufffd')
+      .replaceAll(/\\ufeff/gi, '\\ufffd');
+  }
+  yield openEscape;
+}
+
+const NOT_A_DUMP = "the input is not the output of 'etcdctl get -w json'";
+const RANGE_FIELDS: readonly string[] = ['header', 'kvs', 'more', 'count'];
+
+/**
+ * All responses of etcd have a `header`, and an empty range has nothing else. Unless other fields were rejected, the
+ * response to a transaction or a deletion would pass as an empty dump.
+ * @param start the first token of the field's value
+ */
+function rangeFieldFault(name: string, start: TokenType): string | null {
+  if (!RANGE_FIELDS.includes(name))
+    return `it has the field ${JSON.stringify(name.slice(0, KEY_BYTES_SHOWN))}, which the response for a range lacks`;
+  return name !== 'kvs' || start === TokenType.LEFT_BRACKET || start === TokenType.NULL ? null : 'kvs is not a list';
+}
+
 /** Yields, for each chunk, the elements of `kvs` under their indexes, and `header`, `more` and `count` under their names. */
 async function* etcdMembers(
   input: AsyncIterable<Buffer>,
@@ -119,6 +184,20 @@ async function* etcdMembers(
   let isMalformed = false;
   let isFromEtcd = false;
   let entries = 0;
+  // The outermost fields are checked by their tokens, because the path `$.*` would keep all of `kvs` in memory.
+  let fieldFault: string | null = null;
+  let depth = 0;
+  let name = '';
+  let followsColon = false;
+  parser.onToken = ({ token, value }) => {
+    if (depth === 1) {
+      if (followsColon) fieldFault ??= rangeFieldFault(name, token);
+      else if (token === TokenType.STRING) name = String(value);
+      followsColon = token === TokenType.COLON;
+    }
+    if (token === TokenType.LEFT_BRACE || token === TokenType.LEFT_BRACKET) depth++;
+    else if (token === TokenType.RIGHT_BRACE || token === TokenType.RIGHT_BRACKET) depth--;
+  };
   parser.onValue = ({ key, value }) => {
     members.push([key, value]);
     isFromEtcd ||= key === 'header' || typeof key === 'number';
@@ -127,12 +206,13 @@ async function* etcdMembers(
   parser.onError = () => {
     isMalformed = true;
   };
-  for await (const text of decodeUtf8Stream(input, 'the input')) {
+  for await (const text of withoutByteOrderMarks(decodeUtf8Stream(input, 'the input'))) {
     parser.write(text);
+    if (fieldFault !== null) throw new Error(`${NOT_A_DUMP}: ${fieldFault}`);
     yield members.splice(0);
     if (isMalformed) break;
   }
-  if (!isFromEtcd) throw new Error("the input is not the output of 'etcdctl get -w json'");
+  if (!isFromEtcd) throw new Error(NOT_A_DUMP);
   if (isMalformed || !parser.isEnded) throw new Error(`entry ${entries + 1}: is truncated or not valid JSON`);
 }
 
@@ -142,13 +222,15 @@ async function* etcdMembers(
  */
 export async function readEtcdTtls(input: AsyncIterable<Buffer>): Promise<Map<string, number>> {
   const ttls = new Map<string, number>();
-  for await (const [lineNumber, line] of splitLines(input)) {
-    const position = `--etcd-leases: ${lineNumber}`;
-    const text = decodeUtf8(line, position).trim();
-    if (text === '') continue;
-    const { ttl, keys } = validate(etcdLeaseSchema, parseJsonText(text, position), position);
-    // etcd rounds down to seconds, and no key may expire early.
-    if (ttl >= 0) for (const key of keys ?? []) ttls.set(key, (ttl + 1) * 1_000);
+  for await (const lines of splitLines(input)) {
+    for (const [lineNumber, line] of lines) {
+      const position = `--etcd-leases: ${lineNumber}`;
+      const text = decodeUtf8(line, position).trim();
+      if (text === '') continue;
+      const { ttl, keys } = validate(etcdLeaseSchema, parseJsonText(text, position), position);
+      // etcd rounds down to seconds, and no key may expire early.
+      if (ttl >= 0) for (const key of keys ?? []) ttls.set(key, (ttl + 1) * 1_000);
+    }
   }
   return ttls;
 }
@@ -162,10 +244,12 @@ interface EtcdTotals {
   more: boolean;
 }
 
-function checkComplete({ entries, values, count, more }: EtcdTotals): void {
-  if (more || count > entries) {
+function checkComplete({ entries, values, count, more }: EtcdTotals, partial: boolean): void {
+  if (!partial && (more || count > entries)) {
     const held = count > entries ? `${entries} of etcd's ${count} keys` : "only a part of etcd's keys";
-    throw new Error(`the dump is incomplete: it has ${held}; run etcdctl without --limit and --count-only`);
+    throw new Error(
+      `the dump is incomplete: it has ${held}; run etcdctl without --limit and --count-only, or add --partial`,
+    );
   }
   // A dump whose values are all empty looks the same, but guessing wrongly would erase the value of every key.
   if (entries > 0 && values === 0) {
@@ -179,11 +263,13 @@ function checkComplete({ entries, values, count, more }: EtcdTotals): void {
  * Reads the output of `etcdctl get --prefix -w json`, which is one JSON document of any size. Only its end shows whether
  * it is complete, so store nothing until this has returned.
  * @param ttls the result of `readEtcdTtls`. Keys with a lease are skipped unless they have a TTL there.
+ * @param partial accepts a dump that has fewer keys than its range
  */
 export async function* readEtcd(
   input: AsyncIterable<Buffer>,
   skipped: SkippedKeys,
   ttls?: ReadonlyMap<string, number>,
+  partial = false,
 ): AsyncGenerator<InputItem> {
   const totals: EtcdTotals = { entries: 0, values: 0, count: 0, more: false };
   for await (const members of etcdMembers(input)) {
@@ -209,5 +295,5 @@ export async function* readEtcd(
       else yield item;
     }
   }
-  checkComplete(totals);
+  checkComplete(totals, partial);
 }

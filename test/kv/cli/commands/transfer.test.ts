@@ -1,5 +1,5 @@
 /** `quorate import` and `quorate export`: nothing is lost with the exit code 0. */
-import { writeFileSync } from 'node:fs';
+import { closeSync, openSync, readSync, writeFileSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
@@ -17,12 +17,23 @@ function destination({ target, body }: RecordedRequest): FakeReply {
   return json(200, { results: JSON.parse(String(body)).ops.map(() => ({ status: 201, ...WRITTEN })) });
 }
 
+/** Stdin as in `{ read title; quorate import; } < FILE`: a file of which the shell has read a part. */
+function redirected(input: string | Buffer): number {
+  const [file, title] = [join(temporaryDirectory(), 'stdin'), Buffer.from('title\n')];
+  writeFileSync(file, Buffer.concat([title, Buffer.from(input)]));
+  const fd = openSync(file, 'r');
+  onTestFinished(() => closeSync(fd));
+  readSync(fd, title);
+  return fd;
+}
+
 /** `stored` has the keys that were written. */
 async function importFrom(source: string, input: string | Buffer, flags: string[] = [], reply = destination) {
   const file = join(temporaryDirectory(), 'input');
   writeFileSync(file, input);
+  const stdin = source === 'file' ? {} : { stdin: input, ...(source !== 'pipe' && { stdinFd: redirected(input) }) };
   const result = await runAgainst(reply, ['import', source === 'file' ? file : '-', ...flags], (args) =>
-    runInProcess(args, { stdin: source === 'file' ? '' : input }),
+    runInProcess(args, stdin),
   );
   const stored = result.requests.flatMap(({ method, target, body }): string[] => {
     if (method === 'PUT') return [target.replace(/^\/v1\/kv\/|\?.*/g, '')];
@@ -39,7 +50,65 @@ const dump = (kvs: object[], rest: object = {}) => JSON.stringify({ header: {}, 
 const lines = (...items: [key: string, value: string][]) =>
   items.map(([key, value]) => `${JSON.stringify({ key, value })}\n`).join('');
 
-describe.each(['file', 'pipe'])('import from a %s', (source) => {
+/** Returns the lines of an export of `keys`, which the cluster lists in pages of two. */
+async function exportOf(keys: string): Promise<string[]> {
+  const items = [...keys].map((key) => ({ key, key_encoding: 'utf8', value: 'v', encoding: 'utf8', ...WRITTEN }));
+  const page = (_: RecordedRequest, index: number) => {
+    const more = 2 * index + 2 <= items.length;
+    return json(200, { items: items.slice(2 * index, 2 * index + 2), more, ...(more && { cursor: 'c' }) });
+  };
+  const { exit, out } = await runAgainst(page, ['export']);
+  expect(exit).toBe(0);
+  return out.match(/.*\n/g) ?? [];
+}
+
+describe.each(['file', 'redirected file', 'pipe'])('import from a %s', (source) => {
+  type Edit = (lines: string[], otherExport: string[]) => string[];
+  const edited = async (edit: Edit) => edit(await exportOf('abcd'), await exportOf('xyz')).join('');
+  const renamed = (line: string) => `${JSON.stringify({ ...JSON.parse(line), key: JSON.parse(line).key.repeat(2) })}\n`;
+
+  test.each<[string, Edit, string]>([
+    ['as it was written', (all) => all, 'a b c d'],
+    ['in another order', (all) => all.toReversed(), 'a b c d'],
+    ['with CRLF and no last newline', (all) => [all.join('').replaceAll('\n', '\r\n').trim()], 'a b c d'],
+    ['with changed keys', (all) => all.map(renamed), 'aa bb cc dd'],
+    ['joined with another', (all, other) => [...all, ...other], 'a b c d x y z'],
+    ['with an added key', (all) => [...all, lines(['e', '1'])], 'a b c d e'],
+  ])('accepts a whole export %s', async (_, edit, keys) => {
+    const { exit, stored } = await importFrom(source, await edited(edit));
+    expect([exit, stored.toSorted().join(' ')]).toEqual([0, keys]);
+  });
+
+  test.each<[string, Edit, string]>([
+    ['its last lines', (all) => all.slice(0, 2), 'has 2 lines, and lacks its last one'],
+    ['its first line', (all) => all.slice(1), 'has 3 of its 4 lines'],
+    ['a middle line', (all) => all.toSpliced(1, 1), 'has 3 of its 4 lines'],
+    ['both ends', (all) => all.slice(1, 2), 'has 1 line, and lacks its last one'],
+    ['a line, and has another twice', (all) => all.with(1, all[0]!), 'not the 4 that were exported'],
+    ['its end, before a whole export', (all, other) => [all[0]!, ...other], 'not the 3 that were exported'],
+    ['all lines', () => [], 'the input is empty'],
+    ['all but a blank line', () => ['\ufeff\r\n'], 'the input is empty'],
+  ])('accepts an export that lacks %s only with --partial', async (_, edit, reason) => {
+    const input = await edited(edit);
+    const { exit, err, stored } = await importFrom(source, input);
+    expect([exit, err]).toEqual([1, expect.stringMatching(`${reason}.*--partial`)]);
+    if (source !== 'pipe') expect(stored).toEqual([]);
+    expect(await importFrom(source, input, ['--dry-run'])).toMatchObject({ exit: 1 });
+    const partial = await importFrom(source, input, ['--partial']);
+    expect([partial.exit, partial.stored.length]).toEqual([0, input.split('"key":').length - 1]);
+  });
+
+  test('rejects an export that ends within a line', async () => {
+    const { exit, err, stored } = await importFrom(source, (await edited((all) => all)).slice(0, -5));
+    expect([exit, err]).toEqual([1, expect.stringMatching(/line 4: .*may be incomplete/)]);
+    expect(stored.toSorted()).toEqual(source === 'pipe' ? ['a', 'b', 'c'] : []);
+  });
+
+  test('accepts a part of a dump of etcd with --partial', async () => {
+    const input = dump([entry('a', '1')], { more: true, count: 2 });
+    expect(await importFrom(source, input, [...ETCD, '--partial'])).toMatchObject({ exit: 0, stored: ['a'] });
+  });
+
   test("does not write a key that has expired on the cluster's clock, which would delete a newer one", async () => {
     const line = (key: string, leftMs: number) =>
       JSON.stringify({ key, value: '', expires_at: CLUSTER_TIME_MS + leftMs });
@@ -122,6 +191,18 @@ describe('export', () => {
     expect(line).not.toHaveProperty('expires_in');
     expect(Math.abs(line.expires_at - NOW_MS - 60_000)).toBeLessThan(performance.now() - startMs);
     expect(JSON.parse((await runAgainst(withTtl, ['export', '--no-absolute-expiry'])).out).expires_in).toBe(60_000);
+  });
+
+  test('writes only keys, in lines that do not depend on the keys before them', async () => {
+    const [all, fewer] = [await exportOf('abcd'), await exportOf('bcd')];
+    expect(all.map((line) => JSON.parse(line).key)).toEqual(['a', 'b', 'c', 'd']);
+    expect(fewer.slice(0, -1)).toEqual(all.slice(1, -1));
+    expect(await exportOf('')).toEqual([]);
+  });
+
+  test('marks the end on a terminal too, as under docker run -t', async () => {
+    const { out } = await runAgainst(withTtl, ['export'], (args) => runInProcess(args, { toTerminal: true }));
+    expect(JSON.parse(out)).toMatchObject({ export_end: { lines: 1 } });
   });
 
   test.each([0, 2])('leaves an output that cannot be imported if it fails after %i pages', async (pages) => {

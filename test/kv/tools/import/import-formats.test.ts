@@ -43,6 +43,14 @@ describe('JSON lines', () => {
   ])('reports the line number of %s', async (line, reason) => {
     await expect(read(Buffer.from(`{"key":"a","value":""}\n${line}\n`, 'latin1'))).rejects.toThrow(`line 2: ${reason}`);
   });
+
+  it.each([
+    ['[{"key":"a","value":""}]', "line 1: begins a JSON array; write one object per line, as with jq -c '.[]'"],
+    ['\n[\n  {"key":"a","value":""}\n]\n', 'line 2: begins a JSON array'],
+    ['{\n  "key": "a",\n  "value": ""\n}\n', 'line 1: begins an object of several lines'],
+  ])('names the form of %j', async (text, reason) => {
+    await expect(read(text)).rejects.toThrow(reason);
+  });
 });
 
 describe('etcd output', () => {
@@ -85,6 +93,16 @@ describe('etcd output', () => {
     [`{${HEADER},"kvs":[{"key":"YQ=="},{"ke`, 'entry 2: is truncated'],
     [`{${HEADER},"kvs":[{"key":"YQ=="}]}\n{${HEADER}}`, 'entry 2: is truncated or not valid JSON'],
     [`{${HEADER},"kvs":[{"key":"!"}]}`, 'entry 1: key: is not valid base64'],
+    [`{${HEADER},"kvs":[{"key":"Y\ufeffQ==","value":""}]}`, 'key: is not valid base64'],
+    [`{${HEADER},"kvs":[{"key":"YQ==","value":"\ufeffMQ=="}]}`, 'value: is not valid base64'],
+    [`{${HEADER},"kvs":[{"key":"YQ==","value":"M\\uFEffQ=="}]}`, 'value: is not valid base64'],
+    [`{${HEADER},"succeeded":true,"responses":[{"kvs":[]}]}`, 'it has the field "succeeded"'],
+    [`{${HEADER},"responses":[]}`, 'it has the field "responses"'],
+    [`{${HEADER},"deleted":1,"prev_kvs":[{"key":"YQ=="}]}`, 'it has the field "deleted"'],
+    [`{${HEADER},"members":[]}`, 'it has the field "members"'],
+    [`{${HEADER},"kvs":{"key":"YQ==","value":"MQ=="}}`, 'kvs is not a list'],
+    [`{${HEADER},"kvs":"YQ=="}`, 'kvs is not a list'],
+    [`{${HEADER}}\\u`, 'not valid JSON'],
   ])('rejects %s', async (text, reason) => {
     await expect(read(text)).rejects.toThrow(reason);
   });

@@ -5,6 +5,7 @@ import { isMirrorKey } from '../../../api/data/mirror-keys.ts';
 import { MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.ts';
 import type { ListedKey, QuorateClient } from '../../../client/index.ts';
 import { readClockOffset } from '../../../tools/cluster-time.ts';
+import { ExportTally, markOf } from '../../../tools/import/export-marks.ts';
 import { LateEntries } from '../../../tools/log-counters.ts';
 import { booleanOption, ENC_OPTION, type GlobalOptions } from '../../args/options.ts';
 import { parseKey } from '../../args/values.ts';
@@ -15,10 +16,12 @@ import { withClient } from '../with-client.ts';
 
 const PAGE_SIZE = 1_000;
 
-const LINE_END = '}\n';
+interface Line {
+  readonly key: string;
+}
 
 /** Returns a formatter for pages that have just been read, which replaces their TTLs by times on the cluster's clock. */
-function withExpiryTimes(client: QuorateClient): (items: readonly ListedKey[]) => Promise<object[]> {
+function withExpiryTimes(client: QuorateClient): (items: readonly ListedKey[]) => Promise<Line[]> {
   let offsetMs: number | undefined;
   return async (items) => {
     const readMs = performance.now();
@@ -33,24 +36,30 @@ function withExpiryTimes(client: QuorateClient): (items: readonly ListedKey[]) =
 }
 
 /**
- * Writes JSON lines, and holds back the end of the latest line until there is another or `produce` has succeeded. An
- * export that fails thus ends in an invalid line, which no reader takes for a complete export.
+ * Writes JSON lines, and leaves the latest line open until there is another or `produce` has succeeded. The last line
+ * can thus get the totals, and an export that fails ends in an invalid line, which every JSON reader rejects.
  */
-async function writeLines(produce: (add: (objects: readonly object[]) => Promise<void>) => Promise<void>) {
-  let heldBack = '';
+async function writeLines(produce: (add: (lines: readonly Line[]) => Promise<void>) => Promise<void>): Promise<void> {
+  const tally = new ExportTally();
+  let isOpen = false;
   try {
-    await produce(async (objects) => {
-      if (objects.length === 0) return;
-      const text = heldBack + objects.map((object) => `${JSON.stringify(object)}\n`).join('');
-      heldBack = process.stdout.isTTY ? '' : LINE_END;
-      await write(text.slice(0, text.length - heldBack.length));
+    await produce(async (lines) => {
+      let text = '';
+      for (const line of lines) {
+        const mark = markOf(line.key);
+        tally.addLine(mark);
+        text += `${isOpen ? '}\n' : ''}${JSON.stringify(line).slice(0, -1)},"export_mark":${mark}`;
+        isOpen = true;
+      }
+      await write(text);
     });
   } catch (error) {
-    // An empty output would be a valid export without keys.
-    if (heldBack === '' && !process.stdout.isTTY) await write('{');
+    // An empty output would look like an export without keys. On a terminal, the error needs a line of its own.
+    if (!isOpen && !process.stdout.isTTY) await write('{');
+    if (isOpen && process.stdout.isTTY) await write('\n');
     throw error;
   }
-  await write(heldBack);
+  if (isOpen) await write(`,"export_end":${JSON.stringify(tally.end)}}\n`);
 }
 
 export const exportCommand = (yargs: Argv<GlobalOptions>) =>

@@ -1,8 +1,10 @@
 /** Opens the file or pipe of an import, and checks it before anything is stored. */
+import { createReadStream, fstatSync } from 'node:fs';
 import { open, stat } from 'node:fs/promises';
-import type { Readable } from 'node:stream';
+import { Readable } from 'node:stream';
 import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.ts';
 import type { DestinationLimits } from '../../../tools/destination-limits.ts';
+import { ExportTally } from '../../../tools/import/export-marks.ts';
 import { type InputItem, readEtcd, readEtcdTtls, readJsonLines } from '../../../tools/import/import-formats.ts';
 import { SkippedKeys } from '../../../tools/import/skipped-keys.ts';
 import { reworded, UsageError } from '../../common/errors.ts';
@@ -13,6 +15,7 @@ export interface InputFlags {
   readonly format: string;
   readonly etcdLeases: string | undefined;
   readonly skipUnsupported: boolean;
+  readonly partial: boolean;
 }
 
 /** One pass over the input. `skipped` is complete once `items` has ended. */
@@ -27,6 +30,26 @@ async function openInput(file: string): Promise<Readable> {
     throw new UsageError(error.message);
   });
   return handle.createReadStream();
+}
+
+/** Returns the descriptor that the process has inherited for the input, or undefined if `file` is an ordinary path. */
+function inheritedFd(file: string): number | undefined {
+  if (file === '-' || file === '/dev/stdin') return process.stdin.fd;
+  return file.startsWith('/dev/fd/') ? Number(file.slice('/dev/fd/'.length)) : undefined;
+}
+
+/**
+ * Returns a function that reads the unread part of a regular file any number of times, as for `import < FILE`. Node.js
+ * cannot ask for a file's position, so this reads to the end and counts back.
+ */
+async function rereaderOf(fd: number): Promise<() => Readable> {
+  // Destroying the file's stream would close the descriptor.
+  const read = (start?: number): Readable =>
+    Readable.from(createReadStream('', { fd, start, autoClose: false }).iterator({ destroyOnReturn: false }));
+  let unreadBytes = 0;
+  for await (const chunk of read()) unreadBytes += chunk.length;
+  const start = fstatSync(fd).size - unreadBytes;
+  return () => read(start);
 }
 
 /** An item of an etcd dump, with its key and value in base64. */
@@ -71,10 +94,13 @@ export class ImportInput {
   }
 
   /** @param valueBytes with `--skip-unsupported`, larger values are skipped */
-  read(valueBytes: number): Reading {
-    const { format, skipUnsupported } = this.#flags;
+  read(valueBytes: number, tally = new ExportTally()): Reading {
+    const { format, skipUnsupported, partial } = this.#flags;
     const skipped = new SkippedKeys();
-    const all = format === 'etcd' ? readEtcd(this.#unread, skipped, this.#ttls) : readJsonLines(this.#unread, skipped);
+    const all =
+      format === 'etcd'
+        ? readEtcd(this.#unread, skipped, this.#ttls, partial)
+        : readJsonLines(this.#unread, skipped, { partial, tally });
     async function* supported(): AsyncGenerator<InputItem> {
       for await (const item of all) {
         const isTooLong = item.key.length > MAX_KEY_BYTES;
@@ -91,16 +117,15 @@ export class ImportInput {
   /**
    * Reads the input once without storing it, and returns a second pass. `keys` is null for JSON lines from a pipe, which
    * are not read in advance.
-   * @throws if a key exceeds the limits, or if a dump of etcd is malformed or incomplete
+   * @throws if a key exceeds the limits, or if an export or a dump of etcd is malformed or incomplete
    */
   async check(limits: DestinationLimits): Promise<Reading & { readonly keys: number | null }> {
-    const { file } = this;
     const isDump = this.#flags.format === 'etcd';
-    // A pipe can be read only once. `/dev/stdin` may share its position with the first reader.
-    const isFile = file !== '-' && !/^\/dev\/(stdin$|fd\/)/.test(file) && (await stat(file)).isFile();
-    const first = this.read(limits.valueBytes);
-    if (!isFile && !isDump) return { ...first, keys: null };
-    const spool = isFile ? null : new SpooledList();
+    const reopen = await this.#prepareRereading();
+    const tally = new ExportTally();
+    const first = this.read(limits.valueBytes, tally);
+    if (reopen === null && !isDump) return { ...first, keys: null };
+    const spool = reopen === null ? new SpooledList() : null;
     let keys = 0;
     try {
       for await (const item of first.items) {
@@ -114,12 +139,25 @@ export class ImportInput {
         ] satisfies SpooledItem);
       }
     } catch (error) {
-      // The second pass reports a bad line itself, after it has stored the lines before it.
-      if (isDump) throw reworded(error, (line) => `${line}; nothing was changed`);
+      // In other files than whole exports, the second pass reports a bad line, after it has stored the lines before it.
+      const mustBeWhole = !this.#flags.partial && tally.end.lines > 0;
+      if (isDump || mustBeWhole || keys === 0) throw reworded(error, (line) => `${line}; nothing was changed`);
     }
     limits.throwIfExceeded();
     if (spool !== null) return { items: unspooled(spool), skipped: first.skipped, keys };
-    this.#unread = await openInput(file);
+    this.#unread = await reopen!();
     return { ...this.read(limits.valueBytes), keys };
+  }
+
+  /** Returns a function that opens the input for another pass, or null for a pipe, which can be read only once. */
+  async #prepareRereading(): Promise<(() => Readable | Promise<Readable>) | null> {
+    const { file } = this;
+    const fd = inheritedFd(file);
+    if (fd === undefined) return file !== '-' && (await stat(file)).isFile() ? () => openInput(file) : null;
+    if (!fstatSync(fd).isFile()) return null;
+    const reread = await rereaderOf(fd);
+    this.close();
+    this.#unread = reread();
+    return reread;
   }
 }

@@ -175,6 +175,7 @@ export const importCommand = (yargs: Argv<GlobalOptions>) =>
         )
         .options(REDIS_SOURCE_OPTIONS)
         .option('skip-unsupported', booleanOption('Leave out keys that Quorate cannot store, and still exit with 0'))
+        .option('partial', booleanOption('Accept an export that lacks some or all of its lines'))
         .option('dry-run', booleanOption('Only check the input'))
         .option('yes', YES_OPTION)
         .example(`etcdctl get --prefix '' -w json | $0 import --format etcd`, 'Copy all keys from etcd')
@@ -186,8 +187,8 @@ export const importCommand = (yargs: Argv<GlobalOptions>) =>
         throw new UsageError('to import from Redis, put --from before the URL');
       const source = redisSource(args, process.env);
       if (source !== null) {
-        if (args.file !== undefined || format !== 'jsonl')
-          throw new UsageError('--from: cannot be combined with a file or --format');
+        if (args.file !== undefined || format !== 'jsonl' || args.partial)
+          throw new UsageError('--from: cannot be combined with a file, --format or --partial');
         return importRedis(args, source);
       }
       return importFile(args);
