@@ -113,15 +113,28 @@ test.each([
       await primary.whenHealthy();
     }, WAIT_MS);
   }
+  await expect(destination.put(`${prefix}stray`, 'v')).rejects.toMatchObject({ code: 'read_only', status: 409 });
   const { stdout } = await run(prefix, 'promote -o json');
   expect(await ledger.audit(destination)).toBeGreaterThan(0);
-  expect(JSON.parse(stdout).mirrors).toMatchObject([{ state: 'promoted', consistent: true }]);
+  expect(JSON.parse(stdout).mirrors).toMatchObject([{ state: 'promoted', consistent: true, read_only: false }]);
   expect(await destination.count({ prefix: stagedKey(Buffer.from(prefix)) })).toBe(0);
 });
 
 test('status and promote say that a full copy is not consistent', async () => {
   await run('copy/', 'reset --yes');
   for (const command of ['status', 'promote']) expect((await run('copy/', command)).stderr).toContain('not consistent');
+});
+
+test('status shows the protection, and warns where clients may have written', async () => {
+  await startMirror('shown/');
+  expect(await run('shown/', 'status')).toMatchObject({
+    stdout: expect.stringMatching(/READ-ONLY\n.* yes +yes/),
+    stderr: '',
+  });
+  const { protection: _, ...unprotected } = await checkpointOf('shown/');
+  await destination.putJson(checkpointKey(Buffer.from('open/')), unprotected);
+  const { stdout, stderr } = await run('open/', 'status');
+  expect([stdout, stderr]).toEqual([expect.stringMatching(/ yes +no/), expect.stringContaining('may have written')]);
 });
 
 test('status does not take a mirror of 0.4.0 for an unfinished copy', async () => {

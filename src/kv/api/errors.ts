@@ -34,6 +34,7 @@ export const ERRORS = {
   out_of_range: { status: 409, title: 'Out of range', retryable: false },
   lease_full: { status: 409, title: 'Lease full', retryable: false },
   lock_held: { status: 409, title: 'Lock held', retryable: false },
+  read_only: { status: 409, title: 'Read only', retryable: false },
   unauthenticated: { status: 401, title: 'Unauthenticated', retryable: false },
   permission_denied: { status: 403, title: 'Permission denied', retryable: false },
   overloaded: { status: 429, title: 'Overloaded', retryable: true },

@@ -8,6 +8,7 @@ export type * from './admin/leases.ts';
 export type * from './admin/members.ts';
 export type * from './admin/monitoring.ts';
 export type * from './admin/plans.ts';
+export type * from './admin/read-only.ts';
 export type * from './admin/recovery.ts';
 export type * from './admin/restore.ts';
 export type * from './admin/roles-and-tokens.ts';

@@ -62,6 +62,8 @@ export interface KvService {
    * impossible, so the write must still be conditional. The caller must release it.
    */
   reserve(request: ReserveRequest, context: RequestContext): Promise<KeyReservation>;
+  /** Resolves to the error for a deletion of these ranges if one overlaps a read-only prefix, and otherwise to null. */
+  checkDeletable(ranges: readonly KeyRange[], timeoutMs: number): Promise<ApiError | null>;
   /** Deletes the first keys of a range, at most as many as fit in a batch. */
   deleteRange(range: KeyRange, context: RequestContext): Promise<DeleteRangeOutcome>;
   list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome>;

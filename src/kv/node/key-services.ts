@@ -13,6 +13,7 @@ import { Coordination } from '../data/lease/coordination.ts';
 import { isLeasedPut } from '../data/lease/leased-writes.ts';
 import { deleteRange } from '../data/list/delete-range.ts';
 import { ListService } from '../data/list/list-service.ts';
+import { checkDeletable } from '../data/list/read-only-ranges.ts';
 import { runBatch } from '../data/routing/batch.ts';
 import { serveForwarded } from '../data/routing/forward-service.ts';
 import type { SharedBatch } from '../data/routing/operation.ts';
@@ -148,6 +149,7 @@ export class KeyServices {
       readKeys: (request, context) => timed(readOnly.readKeys(request, context), (error) => error === null),
       estimateKeys: serveEstimates(context),
       reserve: (request, context) => reserve(this.snapshots.options, request, context),
+      checkDeletable: (ranges, timeoutMs) => checkDeletable(context, ranges, timeoutMs),
       deleteRange: (range, context) => deleteRange(this.kv, clock, range, context),
       watch: (request, context) => watches.watch(request, context),
       list: (request, context) => timed(lists.list(request, context), hasResult),

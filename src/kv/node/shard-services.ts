@@ -6,6 +6,7 @@ import { shardMethods } from '../cluster/replica/shard-methods.ts';
 import { expiryTask, filterTask } from '../cluster/tasks/expiry-task.ts';
 import { initialSlotsTask } from '../cluster/tasks/initial-slots-task.ts';
 import { levelTask } from '../cluster/tasks/level-task.ts';
+import { readOnlyTask } from '../cluster/tasks/read-only-task.ts';
 import { ShardMaintenance } from '../cluster/tasks/shard-maintenance.ts';
 import { BackupSource } from '../maintenance/backup/backup-source.ts';
 import { ScanService } from '../maintenance/verify/scan-service.ts';
@@ -44,6 +45,7 @@ export class ShardServices {
     const source = new MigrationSource({ ...context, shards, hints, orphans });
     const tasks = [
       levelTask(maps),
+      readOnlyTask(maps),
       initialSlotsTask(maps, controller),
       forgetTask(context.throttle),
       expiryTask,

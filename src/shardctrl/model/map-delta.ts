@@ -1,6 +1,7 @@
 /** The changes that turn the shard map of one epoch into the next. Deltas are stored as JSON in the epoch history. */
 
 import type { GroupId, NodeId } from '../../raft/index.ts';
+import type { ReadOnlyList } from './read-only.ts';
 import type { Restore } from './restore.ts';
 import {
   CONTROLLER_GROUP,
@@ -45,6 +46,7 @@ export type MapDelta =
   | { readonly kind: 'weights'; readonly weights: readonly ShardWeight[] }
   | { readonly kind: 'restore'; readonly restore: Restore }
   | { readonly kind: 'audit'; readonly prefixes: readonly string[] }
+  | { readonly kind: 'read_only'; readonly list: ReadOnlyList }
   | { readonly kind: 'level'; readonly level: number; readonly targetLevel: number }
   /** Replaces the group's list of in-place rebuilds. */
   | { readonly kind: 'rebuilds'; readonly group: GroupId; readonly rebuilds: readonly InPlaceRebuild[] }
@@ -132,6 +134,8 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
       return { restore: delta.restore };
     case 'audit':
       return { auditedPrefixes: delta.prefixes };
+    case 'read_only':
+      return { readOnly: delta.list };
     case 'level':
       return { level: delta.level, targetLevel: delta.targetLevel };
     case 'rebuilds':

@@ -48,6 +48,7 @@ export const shardMapSchema: z.ZodType<ShardMap> = z.object({
   recovery: z.object({ generation: count, fence: count.nullable() }).optional(),
   restore: restoreSchema.optional(),
   auditedPrefixes: z.array(z.string()).optional(),
+  readOnly: z.object({ epoch: count, prefixes: z.array(z.object({ hex: z.hex(), sinceEpoch: count })) }).optional(),
   level: count,
   targetLevel: count,
   nodes: z.array(nodeEntrySchema),

@@ -5,6 +5,7 @@
 
 import type { GroupId, NodeId, ReplicaId } from '../../raft/index.ts';
 import { REPLICAS_DEFAULT, WEIGHT_DEFAULT } from './limits.ts';
+import type { ReadOnlyList } from './read-only.ts';
 import type { Restore } from './restore.ts';
 import type { SlotRanges } from './slot-ranges.ts';
 
@@ -104,6 +105,8 @@ export interface ShardMap {
   readonly recovery?: { readonly generation: number; readonly fence: number | null } | undefined;
   /** The setting `audit_writes`. It is part of the map because every node needs it for every write. Absent until set. */
   readonly auditedPrefixes?: readonly string[] | undefined;
+  /** The prefixes that only their mirrors may write. Absent until first used. */
+  readonly readOnly?: ReadOnlyList | undefined;
   /** See `activeLevel` and `targetLevel`. */
   readonly level: number;
   readonly targetLevel: number;

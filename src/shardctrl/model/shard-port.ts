@@ -7,6 +7,7 @@
 
 import type { GroupId, Index, NodeId } from '../../raft/index.ts';
 import type { MemberStep, Membership } from './member-change.ts';
+import type { ReadOnlyList } from './read-only.ts';
 import type { PlacedShard, ShardMember } from './shard-map.ts';
 import type { SlotRanges } from './slot-ranges.ts';
 
@@ -52,6 +53,8 @@ export interface InstallCommand {
   readonly clockMs: number;
   /** The source's Freeze entry and its handoff vector. */
   readonly handoff: { readonly freeze: LogPosition; readonly inherited: readonly LogPosition[] };
+  /** The source's read-only prefixes. Absent if it has never logged any. */
+  readonly readOnly?: ReadOnlyList;
 }
 
 /** The new shard of a split. */

@@ -1,14 +1,27 @@
 /** The features of level 6, which must be off beside nodes of the previous release, and work after finalizing. */
 import { expect } from 'vitest';
+import type { QuorateClient } from '../../../src/kv/client/index.ts';
 import type { LocalCluster } from '../support/local-cluster.ts';
 import { connectTo, type Mixed } from './plans.ts';
+
+async function setReadOnly({ admin }: QuorateClient, isReadOnly: boolean): Promise<void> {
+  const { epoch } = await admin.request('GET /v1/read-only-prefixes', {});
+  const change = { prefix: btoa('mirrored/'), read_only: isReadOnly, if_epoch: epoch };
+  await admin.request('PUT /v1/read-only-prefixes', change);
+}
 
 /** The replicas of `old` would stop at a log entry of level 6. */
 export async function expectLevel6Off(cluster: LocalCluster, { upgraded }: Mixed): Promise<void> {
   expect(await connectTo(cluster, upgraded).admin.upgradeStatus()).toMatchObject({ level: 5 });
+  await expect(setReadOnly(connectTo(cluster, upgraded), true)).rejects.toMatchObject({ code: 'upgrade_required' });
 }
 
 /** Call this after finalizing. */
 export async function useLevel6Features(cluster: LocalCluster): Promise<void> {
   expect(await connectTo(cluster, cluster.nodes[0]!).admin.upgradeStatus()).toMatchObject({ level: 6 });
+  const client = connectTo(cluster, cluster.nodes[0]!);
+  await setReadOnly(client, true);
+  await expect(client.put('mirrored/k', 'v')).rejects.toMatchObject({ code: 'read_only' });
+  await setReadOnly(client, false);
+  await client.delete('mirrored/k');
 }

@@ -50,6 +50,8 @@ it('returns responses that match the schemas, without undeclared fields', async 
   await call(admin.cancelCompaction, {});
   await call(admin.settings, {});
   await call(admin.exportSettings, {});
+  await call(admin.setReadOnly, { prefix: btoa('mirrored/'), read_only: true, if_epoch: 0 });
+  await call(admin.readOnlyPrefixes, {});
   await call(admin.stats, { window_s: 10 });
   await call(admin.events, { limit: 10, level: 'info' });
   await call(admin.upgrade, {});

@@ -16,13 +16,17 @@ export async function contentsOf(client: QuorateClient): Promise<string[]> {
   return lines;
 }
 
-export async function createScene(seed?: number) {
+type Shape = Partial<Parameters<typeof SimCluster.healthy>[0]>;
+
+/** @param shape of the destination */
+export async function createScene(seed?: number, shape: Shape = {}) {
   const from = await SimCluster.healthy({ nodes: 3, shards: 2, ...(seed && { seed }) });
   const to = await SimCluster.healthy({
     nodes: 3,
     shards: 3,
     seed: seed ? seed + 1_000_000 : 2,
     scheduler: from.scheduler,
+    ...shape,
   });
   const [source, destination] = [new TappedClient(from).client, new TappedClient(to).client];
   const warnings: string[] = [];
@@ -52,13 +56,27 @@ export async function createScene(seed?: number) {
 export type Scene = Awaited<ReturnType<typeof createScene>>;
 type Play = (scene: Scene) => Promise<void>;
 
-export const scenario = (title: string, play: Play, tags: string[] = []) =>
+export const scenario = (title: string, play: Play, tags: string[] = [], shape: Shape = {}) =>
   it(title, { tags }, async () => {
-    const scene = await createScene();
+    const scene = await createScene(undefined, shape);
     await scene.from.settle(play(scene), 120_000);
   });
 
-export const slowScenario = (title: string, play: Play) => scenario(title, play, ['slow']);
+export const slowScenario = (title: string, play: Play, shape: Shape = {}) => scenario(title, play, ['slow'], shape);
+
+/** Sends one request to a node, without a client's retries. Resolves to the error code, or else to `ok`. */
+export async function codeAt(cluster: SimCluster, node: string, line: string, json?: unknown): Promise<string> {
+  const [method, path] = line.split(' ') as ['PUT', string];
+  const body = json === undefined ? {} : { body: Buffer.from(JSON.stringify(json)) };
+  const response = await cluster.http.send({
+    method,
+    url: `http://${node}${path}`,
+    headers: {},
+    timeoutMs: 10_000,
+    ...body,
+  });
+  return response.status < 300 ? 'ok' : JSON.parse(`${response.body}`).code;
+}
 
 export const putAll = (client: QuorateClient, keys: string[], value = 'v') =>
   Promise.all(keys.map((key) => client.put(key, value)));

@@ -210,10 +210,10 @@ slowScenario('passes the maximum pause to the cuts of the source', async ({ star
 
 slowScenario('waits for a lock that is held in the destination under a mirrored key', async (scene) => {
   const { source, destination, warnings, start, until, expectEqual } = scene;
-  const { mirror } = start();
-  await expectEqual(mirror);
   const lock = await destination.lock('k');
   await source.put('k', 'v');
+  await reset(destination, ALL);
+  const { mirror } = start();
   await until(() => warnings.some((text) => text.includes('stores a held lock')));
   expect(await destination.inspectLock('k')).toMatchObject({ token: lock.token });
   await lock.release();

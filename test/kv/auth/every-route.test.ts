@@ -112,6 +112,8 @@ it('declares no more than intended for callers without the admin role', () => {
     '/v1/whoami',
     '/v1/ancestry',
     '/openapi.json',
+    '/v1/read-only-prefixes',
+    '/v1/read-only-prefixes',
   ]);
   expect(open('monitor').filter((path) => /roles|tokens|access|pages/.test(path))).toEqual([]);
   const others = endpoints.filter(({ path }) => !Object.values(backupRoutes).some((route) => route.path === path));
@@ -119,6 +121,9 @@ it('declares no more than intended for callers without the admin role', () => {
     { path: '/v1/admin/access' },
     { method: 'GET', path: '/v1/admin/backup-settings' },
   ]);
-  expect(others.filter(({ method, permission }) => method !== 'GET' && permission !== 'admin')).toEqual([]);
+  expect(others.filter(({ method, permission }) => method !== 'GET' && permission !== 'admin')).toMatchObject([
+    // Its handler checks the token's access to the prefix.
+    { path: '/v1/read-only-prefixes' },
+  ]);
   expect(Object.values(backupRoutes).filter(({ permission }) => permission !== 'backup')).toEqual([]);
 });

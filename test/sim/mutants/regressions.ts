@@ -307,6 +307,22 @@ export const REGRESSIONS: readonly TestedMutant[] = [
     test: ['test/integration/transfer/mirror-promotion.slow.test.ts', 'does not complete a point'],
   },
   {
+    name: 'install-drops-read-only',
+    property: 'a slot of a mirror stays read-only when it moves',
+    file: 'src/kv/reshard/migration/source.ts',
+    find: 'readOnly.epoch > 0 &&',
+    replace: 'false &&',
+    test: ['test/integration/transfer/mirror-protection.test.ts', 'moves with the slots'],
+  },
+  {
+    name: 'transaction-ignores-read-only',
+    property: "only a mirror's transactions write its prefix",
+    file: 'src/kv/storage/store/txn/execute.ts',
+    find: 'op, part.mirroredPrefix)',
+    replace: 'op, Buffer.alloc(0))',
+    test: ['test/sim/restore/mirror.slow.test.ts', 'promotes the source at one instant'],
+  },
+  {
     name: 'drain-counts-dead-nodes',
     property: 'a drain is refused unless enough running nodes remain',
     file: 'src/shardctrl/membership/demand.ts',

@@ -1,6 +1,6 @@
 /**
  * Mirrors a bank while the mirror is killed, and both clusters are resharded and lose a node. Then promotes the destination
- * without the source. `MIRROR_SEEDS=101-300` sets the seeds.
+ * without the source. Meanwhile, other clients try to write the destination. `MIRROR_SEEDS=101-300` sets the seeds.
  */
 import { expect, it } from 'vitest';
 import { stagedKey } from '../../../src/kv/api/data/mirror-keys.ts';
@@ -9,7 +9,7 @@ import { QuorateError } from '../../../src/kv/client/index.ts';
 import { listCheckpoints } from '../../../src/kv/tools/mirror/checkpoint.ts';
 import { promote } from '../../../src/kv/tools/mirror/destination.ts';
 import { loseResponse } from '../../integration/client/tapped-client.ts';
-import { ALL, createScene, type Scene } from '../../integration/transfer/mirror-scene.ts';
+import { ALL, codeAt, createScene, type Scene } from '../../integration/transfer/mirror-scene.ts';
 import { Ledger } from '../../support/ledger.ts';
 
 const [FIRST, LAST] = (process.env['MIRROR_SEEDS'] ?? '1-6').split('-').map(Number) as [number, number];
@@ -31,6 +31,28 @@ async function simulate(scene: Scene): Promise<void> {
       // Two of the largest values fill a change set.
       await ledger.transfer(random.chance(0.25) ? 270_000 : random.pick([0, 5_000])).catch(ignoreFailure);
       await sleep(random.between(0, 800));
+    }
+  });
+
+  /** Stray writes that were accepted although the protection had been confirmed before they were sent. */
+  const accepted: string[] = [];
+  let [isProtected, isStraying, refused] = [false, true, 0];
+  const strayRandom = from.random.fork('strays');
+  const strays = NODES.map(async (node) => {
+    // A destination with keys is rejected, so wait for the checkpoint.
+    await until(async () => (await listCheckpoints(destination, ALL).catch(ignoreFailure))?.length);
+    for (let i = 0; isStraying; i++) {
+      const key = `stray/${node}/${i}`;
+      const puts = [key, `${key}b`].map((each) => ({ op: 'put', key: each, value: 'v' }));
+      const wasProtected = isProtected;
+      const sent = strayRandom.chance(0.5)
+        ? codeAt(to, node, `PUT /v1/kv/${key}`)
+        : codeAt(to, node, 'POST /v1/txn', { success: puts });
+      const code = await sent.catch(ignore);
+      if (code === 'ok' && wasProtected) accepted.push(key);
+      if (code === 'read_only') refused++;
+      isProtected ||= Boolean((await checkpoint().catch(ignoreFailure))?.protection);
+      await sleep(strayRandom.between(0, isProtected ? 400 : 20));
     }
   });
 
@@ -86,10 +108,15 @@ async function simulate(scene: Scene): Promise<void> {
   await until(() => runAndKill(10 * ++runs).then(async () => (await checkpoint()).consistent));
   isWriting = false;
   for (const node of NODES) from.isolate(node);
+  isStraying = false;
+  await Promise.all(strays);
   await promote(destination, ALL);
   await Promise.all(lateRequests);
+  expect([accepted, await destination.count({ prefix: 'stray/' })]).toEqual([[], 0]);
+  expect(refused).toBeGreaterThan(0);
   expect(await ledger.audit(destination)).toBeGreaterThan(0);
   expect(await destination.count({ prefix: stagedKey(ALL) })).toBe(0);
+  for (const node of NODES) expect(await codeAt(to, node, `PUT /v1/kv/${node}`)).toBe('ok');
   from.heal();
   await Promise.all(writers);
 }

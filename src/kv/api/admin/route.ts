@@ -1,6 +1,6 @@
 /** Defines what an admin route declares, and derives its input, response and handler types from the declaration. */
 import type * as z from 'zod';
-import type { Permission, Principal } from '../auth/access.ts';
+import type { Caller, Permission, Principal } from '../auth/access.ts';
 import type { Writer } from '../auth/audited-write.ts';
 import type { Result } from '../result.ts';
 import type { binary, Infer } from './schemas.ts';
@@ -16,7 +16,7 @@ export interface Route {
   readonly summary: string;
   readonly permission: Permission;
   /**
-   * Requests that need the `admin` permission are audited, by default without their body. Use `body` if it is small and
+   * Requests that need `admin` or `backup`, or may change something, are audited, by default without their body. Use `body` if it is small and
    * holds no values or secrets, and `none` for the repeated steps of an operation whose start is audited.
    */
   readonly audit?: 'body' | 'none';
@@ -61,11 +61,13 @@ export type InputOf<R> = Part<R, 'params'> & Part<R, 'query'> & Part<R, 'body'> 
 
 export type ResponseOf<R> = Part<R, 'response'>;
 
+export type AdminCaller = Writer & Pick<Caller, 'check'>;
+
 /**
  * One handler per route. A handler must not modify a response after returning it: its JSON is cached. `principal` has
  * already been authorized, and is absent in calls from within the process. A handler that waits or retries should stop
  * once `isCancelled` returns true, unless that would leave a change half done. A handler that changes keys passes
- * `caller` on in their `RequestContext`.
+ * `caller` on in their `RequestContext`, and one that needs access to certain keys checks that with `caller`.
  */
 export type Handlers<T extends Routes> = {
   readonly [Name in keyof T]: (
@@ -73,6 +75,6 @@ export type Handlers<T extends Routes> = {
     timeoutMs: number,
     principal?: Principal,
     isCancelled?: () => boolean,
-    caller?: Writer,
+    caller?: AdminCaller,
   ) => Promise<Result<ResponseOf<T[Name]>>>;
 };

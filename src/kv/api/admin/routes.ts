@@ -11,6 +11,7 @@ import { leaseAdminRoutes } from './leases.ts';
 import { memberRoutes } from './members.ts';
 import { monitoringRoutes } from './monitoring.ts';
 import { planRoutes } from './plans.ts';
+import { readOnlyRoutes } from './read-only.ts';
 import { recoveryRoutes } from './recovery.ts';
 import { restoreRoutes } from './restore.ts';
 import { accessRoutes } from './roles-and-tokens.ts';
@@ -29,6 +30,7 @@ export const ADMIN_ROUTES = {
   ...compactionRoutes,
   ...accessRoutes,
   ...leaseAdminRoutes,
+  ...readOnlyRoutes,
   ...restoreRoutes,
   ...recoveryRoutes,
   ...settingsRoutes,

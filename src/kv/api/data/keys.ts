@@ -340,6 +340,8 @@ export interface TxnRequest {
   readonly idempotency: Idempotency | null;
   /** If true, `MAX_TXN_STORED_BYTES` applies. Set for a wide transaction. */
   readonly limitsStoredBytes?: boolean;
+  /** The transaction comes from the mirror of this prefix, and may write it although it is read-only. */
+  readonly mirroredPrefix?: Buffer;
   /** Lets a read-only transaction wait for memory before it exceeds `MAX_TXN_RESULT_BYTES`. An error ends the read. */
   readonly beforeLargeRead?: () => Promise<ApiError | null>;
 }

@@ -152,6 +152,7 @@ export class KeyClient implements Record<Exclude<OpName, 'append'>, unknown> {
    * @param prefix must not be empty
    * @param options the timeout applies per request
    * @throws QuorateError `lock_held` if the prefix covers held locks, after all other keys have been deleted
+   * @throws QuorateError `read_only` if the prefix overlaps that of a mirror which has not been promoted
    * @example await client.deletePrefix('cache/');
    */
   async deletePrefix(prefix: KeyInput, options: CallOptions & ProgressOptions = {}): Promise<number> {

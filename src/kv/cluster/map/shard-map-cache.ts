@@ -14,7 +14,9 @@ import {
   groupsOf,
   intersectSlots,
   isFormed,
+  NO_READ_ONLY,
   NO_SLOTS,
+  type ReadOnlyList,
   type ShardEntry,
   type ShardMap,
   SLOT_COUNT,
@@ -69,6 +71,10 @@ export class ShardMapCache {
   /** The cluster's active feature level; the first level before the first map. */
   get level(): number {
     return activeLevel(this.#map);
+  }
+
+  get readOnly(): ReadOnlyList {
+    return this.#map?.readOnly ?? NO_READ_ONLY;
   }
 
   /** The error for a request that needs the shard map while this node has none. Null once it has a map. */

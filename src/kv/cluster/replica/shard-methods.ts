@@ -123,6 +123,8 @@ export const shardMethods = {
   stats: query('stats', { slots }, stats),
   purged: query('purged', { slots }, z.boolean()),
   ready: query('ready', { level: count.optional() }, z.literal(true)),
+  /** Returns the slots that the shard serves, or none while its read-only prefixes are older than `epoch`. */
+  readOnly: query('read_only', { epoch: count }, slots),
   /** Appends a verification checkpoint and returns its index. Of several with one id (`token`), the first counts. */
   mark: query('mark', { token: z.string().regex(/^[\x21-\x7e]{1,200}$/) }, count),
   /** Broadcast to all nodes after a cutover; see `ShardMapCache.hintOwner`. */

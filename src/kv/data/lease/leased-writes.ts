@@ -193,12 +193,12 @@ export class LeasedWrites {
 
   async #putAll(puts: readonly QueuedPut[], mayPrune = true): Promise<void> {
     const outcome = await this.#attempt(puts, mayPrune);
-    const hasHeldLock = outcome.kind === 'failed' && outcome.error.code === 'lock_held';
-    if ((isFull(outcome) || hasHeldLock) && puts.length > 1) {
-      // Some of the keys may still fit, and a put to a held lock must not fail the others. A full lease has been pruned.
+    const hasProtectedKey = outcome.kind === 'failed' && ['lock_held', 'read_only'].includes(outcome.error.code);
+    if ((isFull(outcome) || hasProtectedKey) && puts.length > 1) {
+      // Some of the keys may still fit, and a put to a protected key must not fail the others. A full lease has been pruned.
       const half = puts.length >> 1;
-      await this.#putAll(puts.slice(0, half), mayPrune && hasHeldLock);
-      return this.#putAll(puts.slice(half), mayPrune && hasHeldLock);
+      await this.#putAll(puts.slice(0, half), mayPrune && hasProtectedKey);
+      return this.#putAll(puts.slice(half), mayPrune && hasProtectedKey);
     }
     complete(puts, outcome);
   }

@@ -29,7 +29,7 @@ const stoppedBy = (error: ApiError, count: number): DeleteRangeOutcome =>
   count === 0 ? { kind: 'failed', error } : { kind: 'deleted', count, more: true };
 
 export async function deleteRange(
-  kv: Pick<KvService, 'list' | 'batch'>,
+  kv: Pick<KvService, 'list' | 'batch' | 'checkDeletable'>,
   clock: Pick<Clock, 'monotonicMs'>,
   { start, end }: KeyRange,
   context: RequestContext,
@@ -37,6 +37,8 @@ export async function deleteRange(
   if (end !== null && start.compare(end) >= 0) return { kind: 'deleted', count: 0, more: false };
   const deadlineMs = clock.monotonicMs() + context.timeoutMs;
   const remaining = () => ({ ...context, noForward: false, timeoutMs: Math.ceil(deadlineMs - clock.monotonicMs()) });
+  const refusal = await kv.checkDeletable([{ start, end }], context.timeoutMs);
+  if (refusal !== null) return { kind: 'failed', error: refusal };
   let count = 0;
   let heldLock: ApiError | undefined;
   let next: Buffer | null = start;

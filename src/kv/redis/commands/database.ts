@@ -217,6 +217,8 @@ async function flush(
   const walk = walkOf(session, 'readwrite', databases.map(databasePrefix).sort());
   // Deny a token that may delete nothing here. OK would make its client believe that the database is empty.
   if (walk.position === null) session.check([toWrite(prefixRange(databasePrefix(session.database)))]);
+  const refusal = await session.node.kv.checkDeletable(walk.ranges, context.timeoutMs);
+  if (refusal !== null) return errorReply(refusal);
   try {
     await deleteKeys(session, walk, context);
   } catch (error) {

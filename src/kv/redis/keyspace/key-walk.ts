@@ -26,6 +26,11 @@ export class KeyWalk {
       .reverse();
   }
 
+  /** What remains to be read. */
+  get ranges(): readonly KeyRange[] {
+    return this.#ranges;
+  }
+
   /** Where the next page begins, or null at the end. */
   get position(): Bytes | null {
     return this.#ranges.at(-1)?.start.toString('latin1') ?? null;

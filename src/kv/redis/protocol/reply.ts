@@ -72,6 +72,7 @@ export function replyOf(error: unknown): ErrorReply {
 const ERROR_CLASSES: Partial<Record<ApiError['code'], string>> = {
   unauthenticated: 'NOAUTH',
   permission_denied: 'NOPERM',
+  read_only: 'READONLY',
   overloaded: 'TRYAGAIN',
   no_leader: 'TRYAGAIN',
   slot_moving: 'TRYAGAIN',
@@ -98,8 +99,8 @@ export function errorReply({ code, detail, reason, shard }: ApiError): ErrorRepl
 
 /** Rewords the error of a deletion that runs in parts, which must not promise that nothing was applied. */
 export function partialDeletion(failure: ErrorReply): ErrorReply {
-  const cause = failure.error.replace(/^(TRYAGAIN|ERR) (some keys may remain: )?|; nothing was applied$/g, '');
-  return { ...failure, error: `ERR some keys may remain: ${cause}` };
+  const cause = failure.error.replace(/^(TRYAGAIN|READONLY|ERR) (some keys may remain: )?|; nothing was applied$/g, '');
+  return { ...failure, error: `${failure.code === 'read_only' ? 'READONLY' : 'ERR'} some keys may remain: ${cause}` };
 }
 
 /** The memory and time that an element of a reply or a request costs besides its content, in bytes. */

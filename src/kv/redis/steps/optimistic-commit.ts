@@ -372,9 +372,9 @@ export class OptimisticCommit {
       error.code === 'no_leader' &&
       !this.#isOver(DEADLINE_SLACK_MS) &&
       !live.some((step) => this.#dependsOnShard(step, error));
-    // Fewer steps may fit the size limit, or may not write the key of a held lock. A shard whose disk is full
-    // still serves the steps that only read or delete.
-    const isOfSomeSteps = error.code === 'lock_held' || error.reason === 'disk_full';
+    // Fewer steps may fit the size limit, or may not write a held lock or a read-only key. A shard whose disk is
+    // full still serves the steps that only read or delete.
+    const isOfSomeSteps = error.code === 'lock_held' || error.code === 'read_only' || error.reason === 'disk_full';
     if ((isTooLarge || hasUnknownCause || isOfSomeSteps) && live.length > 1)
       return this.#truncate(steps.indexOf(live[live.length >> 1]!));
     const failure = errorReply(error);

@@ -16,6 +16,9 @@ export function serveShardQueries(rpc: Rpc, shards: LocalShards): void {
       ? shards.redirect(shard)
       : read(shards, shard, () => true as const),
   );
+  rpc.serve(shardMethods.readOnly, ({ shard, epoch }) =>
+    read(shards, shard, (machine) => (machine.readOnly.epoch >= epoch ? machine.servedSlots() : [])),
+  );
   rpc.serve(shardMethods.mark, ({ shard, token: checkpointId }) => appendCheckpoint(shards, shard, checkpointId));
 }
 

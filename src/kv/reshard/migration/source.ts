@@ -175,7 +175,8 @@ export class MigrationSource {
     const { digest, revision, clockMs } = frozen;
     const install = { kind: 'install', move, round, slots, digest, revision, clockMs } as const;
     const handoff = { freeze: [from, frozen.index], inherited: [...machine.handoffs] } as const;
-    const command = encodeCommand({ ...install, handoff }, 0);
+    const { readOnly } = machine;
+    const command = encodeCommand({ ...install, handoff, ...(readOnly.epoch > 0 && { readOnly }) }, 0);
     const copy = await this.#copy(
       // Backing out takes two commits, so it is worth waiting that much longer for the install.
       { from, to, move, slots, since, maxRate: null, throttled: false, timeoutMs: budgetMs + 2 * commitMs },

@@ -14,6 +14,7 @@ import { limitMonitoring } from './monitor-limit.ts';
 import { guardOpenNode } from './open-node.ts';
 import { balanceHandlers } from './plans/balance-handlers.ts';
 import { planHandlers } from './plans/plan-handlers.ts';
+import { readOnlyHandlers } from './read-only-handlers.ts';
 import { restoreHandlers } from './restore-handlers.ts';
 import { settingsHandlers } from './settings-handlers.ts';
 import { clusterHandlers } from './status/cluster-handlers.ts';
@@ -31,6 +32,7 @@ export function createAdminService(context: AdminContext): AdminService {
     ...compactionHandlers(context),
     ...accessHandlers(context),
     ...leaseHandlers(context),
+    ...readOnlyHandlers(context),
     ...restoreHandlers(context),
     ...settingsHandlers(context),
     ...upgradeHandlers(context),

@@ -2,7 +2,7 @@
 
 import { ADMIN_ROUTE_NAMES } from '../../api/admin/routes.ts';
 import type { Principal } from '../../api/auth/access.ts';
-import type { AdminRouteName, AdminRoutes, AdminService, InputOf, Result, Writer } from '../../api/index.ts';
+import type { AdminCaller, AdminRouteName, AdminRoutes, AdminService, InputOf, Result } from '../../api/index.ts';
 
 /** A call of any route. Comparing `name` narrows `input`; `ADMIN_ROUTES[name]` is the route's declaration. */
 type AdminCall = {
@@ -22,7 +22,7 @@ export type AdminMiddleware = <T>(
 export function withMiddleware(service: AdminService, middleware: AdminMiddleware): AdminService {
   const handlers = ADMIN_ROUTE_NAMES.map((name) => [
     name,
-    (input: never, timeoutMs: number, principal?: Principal, isCancelled?: () => boolean, caller?: Writer) =>
+    (input: never, timeoutMs: number, principal?: Principal, isCancelled?: () => boolean, caller?: AdminCaller) =>
       middleware<object>({ name, input, timeoutMs, principal, isCancelled } as AdminCall, (leftMs = timeoutMs) =>
         service[name](input, leftMs, principal, isCancelled, caller),
       ),

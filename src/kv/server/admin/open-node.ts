@@ -16,8 +16,8 @@ export function guardOpenNode(context: AdminContext): AdminMiddleware {
   return async (call, next) => {
     // A recovery is for nodes that may have no peer left.
     if (!openAccess.isUninformed || call.name === 'recover') return next();
-    const { permission } = ADMIN_ROUTES[call.name];
-    if (permission !== 'admin' && permission !== 'backup') {
+    const { method, permission } = ADMIN_ROUTES[call.name];
+    if (method === 'GET' && permission !== 'admin' && permission !== 'backup') {
       // These routes change nothing, and some help to find out why the node has no peers.
       const result = await next();
       return refused() ?? result;

@@ -1,7 +1,7 @@
 /** Encodes, decodes and inspects log commands through their definitions in the registry. */
 
 import { asBuffer, DecodeError, wholeNumber } from '../../../raft/byte-reader.ts';
-import { FIRST_LEVEL, LEVEL_5 } from '../../../shardctrl/index.ts';
+import { FIRST_LEVEL, LEVEL_5, LEVEL_6 } from '../../../shardctrl/index.ts';
 import type { WriteCommand } from '../../api/data/keys.ts';
 import { WRITES } from './commands/apply-write.ts';
 import { requiredLevel } from './commands/definition.ts';
@@ -69,7 +69,9 @@ export function levelOfCommand(command: KvCommand): number {
   let level = requiredLevel(definitionOf(command), command);
   if (!('part' in command || 'parts' in command)) return level;
   if ('part' in command && command.part.ranges !== undefined) level = LEVEL_5;
-  for (const part of 'part' in command ? [command.part] : command.parts)
+  const parts = 'part' in command ? [command.part] : command.parts;
+  if (parts.some((part) => part?.mirroredPrefix !== undefined)) level = LEVEL_6;
+  for (const part of parts)
     for (const branch of part === null ? [] : [part.success, part.failure])
       for (const op of branch) if (op.kind !== 'get') level = Math.max(level, levelOfCommand(op));
   return level;
@@ -83,7 +85,8 @@ export function levelOf(command: Uint8Array, activeLevel: number = FIRST_LEVEL):
   const definition = traitsOf(command);
   // Decoding is costly, and only needed while an upgrade that adds or extends a write has not been finalized.
   const needsDecoding = definition?.hasTraits
-    ? Object.values(WRITES).some((write) => write.level! > activeLevel || hasInactiveExtension(write, activeLevel))
+    ? (activeLevel < LEVEL_6 && hasTrait(command, Trait.IsOfMirror)) ||
+      Object.values(WRITES).some((write) => write.level! > activeLevel || hasInactiveExtension(write, activeLevel))
     : hasInactiveExtension(definition, activeLevel);
   const decoded = needsDecoding ? decodeCommand(command) : null;
   const level = decoded !== null && 'command' in decoded ? levelOfCommand(decoded.command) : definition?.level;

@@ -17,6 +17,7 @@ import {
   type MoveId,
   NEWEST_LEVEL,
   NO_SLOTS,
+  type ReadOnlyList,
   SLOT_COUNT,
   type SlotRanges,
   SlotState,
@@ -298,6 +299,11 @@ export class KvStateMachine implements StateMachine {
   /** The handoff vector, by shard (see state/handoffs.ts). The same object until the next install. */
   get handoffs(): ReadonlyMap<number, number> {
     return this.#opened.handoffs.vector;
+  }
+
+  /** The prefixes that only their mirrors may write. */
+  get readOnly(): ReadOnlyList {
+    return this.#opened.readOnly.list;
   }
 
   /** The locks and records of unfinished transactions. */

@@ -6,6 +6,7 @@ import { batch } from './commands/batch.ts';
 import type { CommandDefinition } from './commands/definition.ts';
 import { expire } from './commands/expire.ts';
 import { setLevel } from './commands/set-level.ts';
+import { setReadOnly } from './commands/set-read-only.ts';
 import { trim } from './commands/trim.ts';
 import type { Malformed } from './format/types.ts';
 import { forget } from './migration/forget-command.ts';
@@ -63,6 +64,7 @@ const COMMANDS = [
   batch,
   txnLock,
   txnCommit,
+  setReadOnly,
 ] as const;
 
 type Registered = (typeof COMMANDS)[number];

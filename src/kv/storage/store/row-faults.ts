@@ -11,6 +11,7 @@ import { changeRowFault } from './state/change-table.ts';
 import { decodeHandoffs } from './state/handoffs.ts';
 import { readHistoryRow } from './state/history.ts';
 import { decodeRow } from './state/memory-table.ts';
+import { READ_ONLY_ROW } from './state/read-only-table.ts';
 import { decodeReceipt } from './state/receipts.ts';
 import { servedInBlock } from './state/slot-control.ts';
 import { decodeMeta } from './state/store-state.ts';
@@ -32,6 +33,8 @@ export function rowFault(key: Buffer, value: Buffer): string | null {
       return faultThrownBy(() => decodeReceipt(key, value));
     case Table.Handoffs:
       return faultThrownBy(() => decodeHandoffs(value));
+    case Table.ReadOnly:
+      return faultThrownBy(() => decodeRow(READ_ONLY_ROW, key, value));
     case Table.Unowned:
       return faultThrownBy(() => decodeMarker(value));
     case Table.TxnPrepared:

@@ -1,7 +1,9 @@
 /** A mirror's progress, stored as a JSON value at the destination. */
 import * as z from 'zod';
+import { hasPrefix } from '../../api/data/key-range.ts';
 import { checkpointKey, mirroredPrefixOf } from '../../api/data/mirror-keys.ts';
 import type { QuorateClient } from '../../client/index.ts';
+import { protectionOf, readProtections } from './protection.ts';
 
 const progressSchema = z.object({
   /** The log indexes of the source's shards at the last point that has been applied. Null requests a full copy. */
@@ -26,6 +28,8 @@ const checkpointSchema = progressSchema.extend({
   copy_from: z.string().nullable(),
   /** A point that is staged completely: its number of change sets, how many are applied, and the progress after the last. */
   staged: z.object({ sets: z.int(), applied: z.int(), progress: progressSchema }).nullable().default(null),
+  /** The id of the protection that was in force when the last full copy began. Under any other, clients may have written. */
+  protection: z.string().nullable().default(null),
   /** The destination has taken over from the source, so no mirror may write to it. */
   promoted: z.boolean(),
 });
@@ -41,6 +45,7 @@ export const NEW_CHECKPOINT: Checkpoint = {
   owner: null,
   copy_from: null,
   staged: null,
+  protection: null,
   promoted: false,
 };
 
@@ -53,7 +58,7 @@ export function parseCheckpoint(value: Buffer): Checkpoint {
 }
 
 export interface MirrorStatus {
-  /** `promoting` means that `mirror promote` has yet to finish a staged point. */
+  /** `promoting` means that `mirror promote` has yet to finish a staged point, or to make the prefix writable. */
   readonly state: 'copying' | 'following' | 'promoting' | 'promoted';
   /** Whether a promotion yields the source at one instant. */
   readonly consistent: boolean;
@@ -81,15 +86,41 @@ export function statusOf(checkpoint: Checkpoint, nowMs: number): MirrorStatus {
   };
 }
 
-/** Returns the checkpoints of the mirrors whose prefixes start with `within`. */
-export async function listCheckpoints(destination: QuorateClient, within: Buffer) {
-  const found: { readonly prefix: Buffer; readonly checkpoint: Checkpoint }[] = [];
+interface ListedMirror {
+  readonly prefix: Buffer;
+  readonly checkpoint: Checkpoint;
+  /** The id of the prefix's protection, or null if clients can write the prefix. */
+  readonly protection: string | null;
+}
+
+/**
+ * Returns the mirrors whose prefixes start with `within`. A read-only prefix is among them even if somebody has deleted
+ * its checkpoint, so that it can still be promoted.
+ */
+export async function listCheckpoints(destination: QuorateClient, within: Buffer): Promise<ListedMirror[]> {
+  const protections = await readProtections(destination);
+  const found: ListedMirror[] = [];
   for await (const { key } of destination.list({ prefix: checkpointKey(within), keysOnly: true, atomic: false })) {
     const prefix = mirroredPrefixOf(key);
     const stored = prefix && (await destination.get(key));
-    if (stored) found.push({ prefix, checkpoint: parseCheckpoint(stored.value) });
+    if (stored)
+      found.push({ prefix, checkpoint: parseCheckpoint(stored.value), protection: protectionOf(protections, prefix) });
+  }
+  for (const { prefix: base64, id } of protections.prefixes) {
+    const prefix = Buffer.from(base64, 'base64');
+    if (hasPrefix(prefix, within) && !found.some((other) => other.prefix.equals(prefix)))
+      found.push({ prefix, checkpoint: NEW_CHECKPOINT, protection: id });
   }
   return found;
+}
+
+export function listedStatusOf(
+  { checkpoint, protection }: ListedMirror,
+  nowMs: number,
+): MirrorStatus & { readonly read_only: boolean } {
+  const status = statusOf(checkpoint, nowMs);
+  const isReadOnly = protection !== null;
+  return { ...status, state: checkpoint.promoted && isReadOnly ? 'promoting' : status.state, read_only: isReadOnly };
 }
 
 /** Makes the mirror of `prefix` start a full copy, which overwrites or deletes whatever the destination has there. */

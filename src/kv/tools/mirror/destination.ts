@@ -8,6 +8,7 @@ import { hasCode } from '../../client/errors.ts';
 import { type QuorateClient, QuorateError } from '../../client/index.ts';
 import { type Change, type ChangeSet, decodeSet, encodeSet } from './change-set.ts';
 import { type Checkpoint, listCheckpoints, NEW_CHECKPOINT, type Progress, parseCheckpoint } from './checkpoint.ts';
+import { changeProtection, protectionOf, readProtections } from './protection.ts';
 
 /** With the checkpoint, a transaction of this many keys has no limit on the size of the values that it replaces. */
 const NARROW_KEYS = MAX_NARROW_TXN_KEYS - 1;
@@ -152,7 +153,27 @@ export class Destination {
     if (parts.length > 0) await this.commit(parts, null);
   }
 
-  /** Fences the mirror, and finishes or discards its last point. It needs neither the source nor the mirror's process. */
+  /**
+   * Makes the prefix read-only for other writers, unless it has been since the last full copy began.
+   * Returns the id of that protection, or null if the destination's feature level is too low.
+   */
+  async protect(): Promise<string | null> {
+    for (;;) {
+      const seen = await readProtections(this.#client);
+      const current = protectionOf(seen, this.#prefix);
+      if (!seen.supported || (current !== null && current === this.checkpoint.protection)) return current;
+      // A promotion before this write makes it fail. A later promotion changes the list, which fails or undoes the next.
+      await this.commit([], {});
+      const changed = await changeProtection(this.#client, this.#prefix, true, seen);
+      const id = changed && protectionOf(changed, this.#prefix);
+      if (id !== null) return id;
+    }
+  }
+
+  /**
+   * Fences the mirror, finishes or discards its last point, and makes the prefix writable. It needs neither the source
+   * nor the mirror's process.
+   */
   async promote(): Promise<void> {
     await this.load();
     // An incomplete point may have filled the disks, which would reject the writes below.
@@ -165,6 +186,12 @@ export class Destination {
     }
     await this.discardIncomplete();
     await this.applyStaged();
+    const seen = await readProtections(this.#client);
+    // A reset and a new mirror may have followed, whose protection must stay.
+    await this.load();
+    if (!this.checkpoint.promoted) throw new Conflict();
+    if (seen.supported && (await changeProtection(this.#client, this.#prefix, false, seen)) === null)
+      throw new Conflict();
   }
 }
 

@@ -23,15 +23,17 @@ import { pointChanges } from './point-changes.ts';
 /** Each cut pauses the source's writes briefly, so a shorter interval would show in their latency. */
 const POINT_INTERVAL_MS = 2_000;
 /**
- * `not_found` means that a node has lost its view of the cut, and `lock_held` that a client of the destination holds a
- * lock with the name of a mirrored key.
+ * `not_found` means that a node has lost its view of the cut, `lock_held` that a client of the destination still holds a
+ * lock with the name of a mirrored key, and `read_only` that a node has yet to learn of the upgrade to level 6.
  */
-const TEMPORARY_REJECTIONS = ['not_found', 'cursor_expired', 'lock_held'] as const;
+const TEMPORARY_REJECTIONS = ['not_found', 'cursor_expired', 'lock_held', 'read_only'] as const;
 const RETRY_MS = 1_000;
 const REPEAT_WARNING_MS = 60_000;
 /** A reading of the destination's clock is repeated if it takes longer than this. */
 const CLOCK_SAMPLES = { maxMs: 200, count: 3 };
 const RESET_HINT = "to replace its keys with those of the source, run 'quorate mirror reset'";
+const UNPROTECTED =
+  "clients can write to the destination until its upgrade is complete; see 'quorate upgrade status' there";
 
 export interface MirrorOptions {
   /** Must not follow a restore: a full copy from a new, empty cluster would erase the destination. */
@@ -56,6 +58,7 @@ export class Mirror {
   #hasConnected = false;
   /** True once this process has written the checkpoint. */
   #wasOwner = false;
+  #hasWarnedUnprotected = false;
   /** True if the last point had no changes. The next cut is then first tried without a pause. */
   #isIdle = false;
   /** The destination's `limits.value_bytes`. */
@@ -182,17 +185,29 @@ export class Mirror {
   async #applyPoint(signal: AbortSignal): Promise<void> {
     const destination = this.#destination;
     const { applied } = destination;
+    const protection = await this.#protect();
     await this.#readClock();
     const startMs = this.#options.clock.wallMs();
     const pinned = await this.#cut(signal);
     try {
       this.#requireSource(pinned.cut.cluster_id);
-      if (!(await this.#receivePoint(pinned, startMs))) await this.#beginCopy(pinned.cut);
+      // The source's changes would not remove what clients have written before the protection began.
+      const mayHaveStrays = protection !== null && protection !== destination.checkpoint.protection;
+      if (mayHaveStrays) await this.#beginCopy(pinned.cut, protection, 'clients may have written to the destination');
+      else if (!(await this.#receivePoint(pinned, startMs)))
+        await this.#beginCopy(pinned.cut, protection, 'cannot continue from the checkpoint');
     } finally {
       await pinned.release();
     }
     await destination.applyStaged();
     this.#isIdle = destination.applied === applied;
+  }
+
+  async #protect(): Promise<string | null> {
+    const protection = await this.#destination.protect();
+    if (protection === null && !this.#hasWarnedUnprotected) this.#options.warn(UNPROTECTED);
+    this.#hasWarnedUnprotected = protection === null;
+    return protection;
   }
 
   /** Returns false if the source's history does not lead from the checkpoint to the cut. */
@@ -218,13 +233,14 @@ export class Mirror {
     }
   }
 
-  async #beginCopy({ positions }: BackupCut): Promise<void> {
+  async #beginCopy({ positions }: BackupCut, protection: string | null, cause: string): Promise<void> {
     const { prefix, warn } = this.#options;
     const { checkpoint } = this.#destination;
     if (checkpoint.positions !== null || checkpoint.complete_until_ms !== null)
-      warn('cannot continue from the checkpoint; comparing all keys, during which the destination is not consistent');
+      warn(`${cause}; comparing all keys, during which the destination is not consistent`);
     await this.#destination.discardIncomplete();
-    await this.#destination.commit([], { positions, consistent: false, copy_from: prefix.toString('base64') });
+    const copy = { positions, protection, consistent: false, copy_from: prefix.toString('base64') };
+    await this.#destination.commit([], copy);
   }
 
   /** Continues the full copy for one interval. */

@@ -14,6 +14,7 @@ import type { EntryContext } from './define.ts';
 import * as members from './members.ts';
 import * as planLifecycle from './plan-lifecycle.ts';
 import * as planStart from './plan-start.ts';
+import * as readOnly from './read-only.ts';
 import * as recovery from './recovery.ts';
 import * as replacement from './replacement.ts';
 import * as restore from './restore.ts';
@@ -29,6 +30,7 @@ const COMMANDS = Object.values({
   ...members,
   ...planLifecycle,
   ...planStart,
+  ...readOnly,
   ...recovery,
   ...replacement,
   ...restore,

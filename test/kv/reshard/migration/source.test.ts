@@ -151,6 +151,7 @@ describe('cutover', () => {
       failure: null,
       machine: {
         handoffs: new Map(),
+        readOnly: { epoch: 0, prefixes: [] },
         txns: new TxnTable(),
         clockMs: 5,
         changeSequence: 0,

@@ -115,6 +115,10 @@ export class FakeKv implements KvService {
     return { kind: 'transacted', succeeded: true, results: [] };
   }
 
+  async checkDeletable(): Promise<null> {
+    return null;
+  }
+
   deleteRange(range: KeyRange, context: RequestContext): Promise<DeleteRangeOutcome> {
     return deleteRange(this, clock, range, context);
   }

@@ -35,11 +35,15 @@ export interface Before {
 
 type MoveCommand = Extract<KvCommand, { readonly kind: GuardedKind; readonly slots: SlotRanges }>;
 
-type SlotlessCommand = Extract<KvCommand, { readonly kind: 'mark' | 'forget' | 'set_level' | 'trim' | `txn${string}` }>;
+type SlotlessCommand = Extract<
+  KvCommand,
+  { readonly kind: 'mark' | 'forget' | 'set_level' | 'set_read_only' | 'trim' | `txn${string}` }
+>;
 const touchesNoSlot = (command: KvCommand): command is SlotlessCommand =>
   command.kind === 'mark' ||
   command.kind === 'forget' ||
   command.kind === 'set_level' ||
+  command.kind === 'set_read_only' ||
   command.kind === 'trim' ||
   command.kind.startsWith('txn');
 

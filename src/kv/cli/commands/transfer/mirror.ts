@@ -19,10 +19,13 @@ import { durationText, keyFields, plural, printable, scopeText } from '../../ren
 import { renderTable } from '../../render/table.ts';
 import { withClient } from '../with-client.ts';
 
-const COLUMNS = ['PREFIX', 'STATE', 'COMPLETE UNTIL', 'LAG', 'CONSISTENT'];
+const COLUMNS = ['PREFIX', 'STATE', 'COMPLETE UNTIL', 'LAG', 'CONSISTENT', 'READ-ONLY'];
 
 const UNFINISHED =
   "the promotion is not finished; run 'quorate mirror promote' again before applications use the destination";
+
+const STRAYS =
+  'clients may have written to the destination; a mirror of this version removes such writes once the destination is upgraded';
 
 interface MirrorArgs extends GlobalOptions {
   readonly to: string;
@@ -58,12 +61,12 @@ async function withDestination(args: MirrorArgs, use: (destination: QuorateClien
 }
 
 async function printStatus(args: MirrorArgs, destination: QuorateClient, within: Buffer, maxLagMs?: number) {
-  const { listCheckpoints, statusOf } = await checkpoints();
+  const { listCheckpoints, listedStatusOf } = await checkpoints();
   const found = await listCheckpoints(destination, within);
   if (found.length === 0) throw new CliError('the destination has no such mirror; check --to and --prefix');
-  const mirrors = found.map(({ prefix, checkpoint }) => {
-    const { key, key_encoding } = keyFields(prefix);
-    return { prefix: key, prefix_encoding: key_encoding, ...statusOf(checkpoint, Date.now()) };
+  const mirrors = found.map((mirror) => {
+    const { key, key_encoding } = keyFields(mirror.prefix);
+    return { prefix: key, prefix_encoding: key_encoding, ...listedStatusOf(mirror, Date.now()) };
   });
   const rows = mirrors.map((mirror, index) => [
     printable(found[index]!.prefix) || '(all keys)',
@@ -71,6 +74,7 @@ async function printStatus(args: MirrorArgs, destination: QuorateClient, within:
     mirror.complete_until ?? 'incomplete',
     durationText(mirror.lag_ms),
     mirror.consistent ? (mirror.point_in_progress ? 'once promoted' : 'yes') : 'no',
+    mirror.read_only ? 'yes' : 'no',
   ]);
   const reasons = found.flatMap(({ checkpoint: { consistent, cursor, copy_from: copyFrom } }) => {
     if (consistent) return [];
@@ -79,6 +83,9 @@ async function printStatus(args: MirrorArgs, destination: QuorateClient, within:
       : 'a full copy has not finished, so it may lack keys and hold parts of transactions';
   });
   for (const reason of new Set(reasons)) warn(`the destination is not consistent: ${reason}`);
+  const mayHaveStrays = ({ checkpoint, protection }: (typeof found)[number]): boolean =>
+    checkpoint.consistent && !checkpoint.promoted && (protection === null || protection !== checkpoint.protection);
+  if (found.some(mayHaveStrays)) warn(STRAYS);
   if (mirrors.some(({ state }) => state === 'promoting')) warn(UNFINISHED);
   const isLate = maxLagMs !== undefined && mirrors.some(({ lag_ms: lagMs }) => lagMs === null || lagMs > maxLagMs);
   const failure = isLate ? new CliError('a mirror is not within --max-lag; check that its process is running') : null;

@@ -102,7 +102,8 @@ function routeEndpoint(route: Route, handler: Handler, epoch: () => number): End
 
 /** @param response undefined if the handler has thrown */
 function audit(route: Route, caller: Caller, input: Result<object>, response: HttpResponse | undefined): void {
-  if ((route.permission !== 'admin' && route.permission !== 'backup') || route.audit === 'none') return;
+  const isHarmless = route.method === 'GET' && route.permission !== 'admin' && route.permission !== 'backup';
+  if (isHarmless || route.audit === 'none') return;
   caller.audit({
     input: route.audit === 'body' && input.ok ? input.value : undefined,
     status: response?.status ?? 500,

@@ -57,7 +57,14 @@ const WRITE_HEADERS = {
   ...NO_FORWARD,
 };
 const KEY_ERRORS = ['invalid_key', 'key_too_large', 'wrong_shard'] as const;
-const WRITE_ERRORS = [...KEY_ERRORS, 'precondition_failed', 'conflict', 'lock_held', 'outcome_unknown'] as const;
+const WRITE_ERRORS = [
+  ...KEY_ERRORS,
+  'precondition_failed',
+  'conflict',
+  'lock_held',
+  'read_only',
+  'outcome_unknown',
+] as const;
 
 const tagged = (response: object): object => ({ ...response, headers: responseHeaders(ETAG) });
 

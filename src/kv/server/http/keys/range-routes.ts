@@ -86,7 +86,7 @@ const deleteRange = defineRoute({
     enc,
   },
   responses: () => ({ 200: json('The number of keys deleted', deletedKeys) }),
-  errors: ['invalid_key', 'key_too_large', 'lock_held', 'outcome_unknown'],
+  errors: ['invalid_key', 'key_too_large', 'lock_held', 'read_only', 'outcome_unknown'],
   parse({ query, headers }) {
     if (conditionHeader(headers) !== undefined) {
       return fail('invalid_argument', 'If-Match and If-None-Match apply only to single keys');

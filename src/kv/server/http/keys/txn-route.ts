@@ -1,12 +1,14 @@
 /** The route `/v1/txn`: comparisons and two branches of operations, applied atomically across shards. */
 import * as z from 'zod';
+import { LEVEL_6 } from '../../../../shardctrl/model/feature-level.ts';
 import { hashTagEnd } from '../../../../shardctrl/model/slots.ts';
 import { boundedArray, component, named } from '../../../api/admin/schemas.ts';
 import { type Requirement, toRead, toRun } from '../../../api/auth/access.ts';
 import { isReadOnly } from '../../../api/data/keys.ts';
+import { mirrorOf } from '../../../api/data/mirror-keys.ts';
 import { opResultSchema, opSchema } from '../../../api/data/ops.ts';
 import { keysInRanges, RANGE_LEVEL } from '../../../api/data/range-tally.ts';
-import type { KvOutcome, KvRequest, Op, TxnOutcome, TxnRequest } from '../../../api/index.ts';
+import type { KvOutcome, KvRequest, KvService, Op, TxnOutcome, TxnRequest } from '../../../api/index.ts';
 import { READ_COPIES, UNLIMITED } from '../../../api/limits/allowance.ts';
 import {
   MAX_NARROW_TXN_KEYS,
@@ -66,6 +68,7 @@ export const txnRoute = defineRoute({
     'lease_not_found',
     'lease_full',
     'lock_held',
+    'read_only',
     'upgrade_required',
     'wrong_shard',
     'outcome_unknown',
@@ -116,7 +119,7 @@ export const txnRoute = defineRoute({
     const key = firstKeyOf(txn);
     const reservation = (context.allowance ?? UNLIMITED).reservation(`txn results ${key && kv.shardOf(key)}`);
     const beforeLargeRead = () => waitForRoom(reservation, READ_COPIES * kv.maxReadBytes, call, requirementsOf(txn));
-    const request = isReadOnly(txn) ? { ...txn, idempotency: null, beforeLargeRead } : txn;
+    const request = isReadOnly(txn) ? { ...txn, idempotency: null, beforeLargeRead } : markMirror(kv, txn);
     const bytes = (): number => reservationFor(request, valueBytes, reservation.recentBytes);
     const error = reservation.trySet(bytes()) ? null : await waitForRoom(reservation, bytes, call, requirementsOf(txn));
     if (error !== null) return respond(problemResponse(error, kv.epoch()));
@@ -134,6 +137,12 @@ export const txnRoute = defineRoute({
     respond(jsonResponse(200, Buffer.concat([Buffer.from(head), ...results, Buffer.from(tail)]), kv.epoch()));
   },
 });
+
+/** Lets a mirror's transaction write its read-only prefix. Below feature level 6, no prefix is read-only. */
+function markMirror(kv: KvService, txn: TxnRequest): TxnRequest {
+  const mirroredPrefix = mirrorOf(txn);
+  return mirroredPrefix === null || kv.requireLevel(LEVEL_6, 'a mirror') !== null ? txn : { ...txn, mirroredPrefix };
+}
 
 /**
  * Returns the bytes to reserve for a transaction. A committed result cannot be dropped, so this is at least the largest

@@ -60,7 +60,7 @@ const acquire = defineRoute({
     sequence: z.int().min(1).max(0xffff_ffff).optional().describe("Stored in the lock's value, to make that unique"),
   }),
   responses: () => ({ 200: json('The lease holds the lock', acquired) }),
-  errors: [...NAME_ERRORS, 'lease_not_found', 'lease_full', 'lock_held', 'outcome_unknown'],
+  errors: [...NAME_ERRORS, 'lease_not_found', 'lease_full', 'lock_held', 'read_only', 'outcome_unknown'],
   isLongPoll: true,
   parse(head, { holder = '', sequence = 0 }) {
     const wait = durationParameter(head.query, 'wait', MAX_LOCK_WAIT_MS, '1h');

@@ -130,6 +130,7 @@ export const acquire = defineWrite<AcquireCommand>({
 /** Removes the entry of one request. The lease keeps its place if it has another. */
 export const withdraw = defineWrite<WithdrawCommand>({
   kind: 'withdraw',
+  endsClaim: true,
   tag: 24,
   level: FIRST_LEVEL,
   results: ['granted', 'held', 'missing'],
@@ -150,6 +151,7 @@ export const withdraw = defineWrite<WithdrawCommand>({
 /** Deletes a key if it names the lease. For a lock, it also leaves the queue and hands the lock to the next waiter. */
 export const releaseKey = defineWrite<ReleaseKeyCommand>({
   kind: 'release_key',
+  endsClaim: true,
   tag: 33,
   level: FIRST_LEVEL,
   results: ['deleted', 'dequeued', 'missing'],

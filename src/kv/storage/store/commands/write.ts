@@ -1,13 +1,15 @@
 /**
  * The steps shared by all writes to a key: slot ownership, locks, idempotent replay, the precondition, the protection
- * of held locks, and lazy expiry. Ownership is checked at apply time because a slot can freeze between the proposal of a
- * write and its commit.
+ * of read-only prefixes and held locks, and lazy expiry. Ownership is checked at apply time because a slot can freeze
+ * between the proposal of a write and its commit.
  */
 import { asBuffer } from '../../../../raft/byte-reader.ts';
 import { LEVEL_4, slotOfKey } from '../../../../shardctrl/index.ts';
 import type { Condition, Expiry, WriteCommand, WriteResult } from '../../../api/data/keys.ts';
 import { lockHolderOf, writeToHeldLock } from '../../../api/data/leases.ts';
+import { readOnlyError } from '../../../api/data/mirror-keys.ts';
 import { isRefusal } from '../../../api/data/op-traits.ts';
+import { quotedKey } from '../../../api/text/key-json.ts';
 import { recordKey } from '../format/key-layout.ts';
 import { keysOfOp } from '../format/txn-keys.ts';
 import { type Blocked, LOCKED, type NotServing } from '../format/types.ts';
@@ -32,6 +34,8 @@ interface WriteSpec<Command extends Tagged>
     Required<Pick<CommandDefinition<Command, WriteResult>, 'kind' | 'tag' | 'results' | 'level' | 'addsData'>> {
   /** The write belongs to the protocol of locks. All others are refused while their key stores a held lock. */
   readonly mayChangeLock?: true;
+  /** The write only ends a lease's claim on its key. Like expiry, it is allowed under a read-only prefix. */
+  readonly endsClaim?: true;
   /** Returns the keys that the write creates besides its own, if their names depend on that key's value. */
   derivedKeys?(key: KeyAccess, command: Command): Buffer[];
   /**
@@ -46,6 +50,11 @@ export interface WriteDefinition<Command extends Tagged>
   extends CommandDefinition<Command, WriteResult | Conflict | NotServing | Blocked> {
   /** Like `apply`, for a caller that has the row key of the record. */
   applyAt(state: StoreState, command: Command, rowKey: Buffer): WriteResult | Conflict | NotServing | Blocked;
+  /**
+   * Returns the refusal of a write that would change a key under a read-only prefix, or null.
+   * @param mirroredPrefix the prefix of the mirror that sent the write, if one did
+   */
+  refuseReadOnly(state: StoreState, key: KeyAccess, command: Command, mirroredPrefix?: Buffer): WriteResult | null;
   /** Checks the condition and performs the write, without the other shared steps. See `applyWrite` for `sparesLock`. */
   applyTo(key: KeyAccess, command: Command, sparesLock: boolean): WriteResult;
 }
@@ -79,11 +88,18 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     return spec.apply(key, command);
   }
 
+  const refuseReadOnly: WriteDefinition<Command>['refuseReadOnly'] = ({ readOnly }, key, command, mirroredPrefix) => {
+    if (readOnly.isEmpty || spec.endsClaim) return null;
+    const written = [asBuffer(command.key), ...(spec.derivedKeys?.(key, command) ?? [])];
+    const refused = written.find((each) => readOnly.protects(each, mirroredPrefix));
+    return refused === undefined ? null : { kind: 'refused', error: readOnlyError(`the key ${quotedKey(refused)}`) };
+  };
+
   function execute(state: StoreState, slot: number, command: Command, rowKey: Buffer): WriteResult | Blocked {
     const key = new KeyHandle(state, slot, command.key, state.clockMs, undefined, rowKey);
     if (state.txns.bytes > 0 && spec.derivedKeys?.(key, command).some((each) => state.txns.blocksWrite(each)))
       return LOCKED;
-    const result = applyTo(key, command, protectsLocks(state));
+    const result = refuseReadOnly(state, key, command) ?? applyTo(key, command, protectsLocks(state));
     key.removeIfExpired();
     return result;
   }
@@ -113,6 +129,7 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     takesTtl: spec.takesTtl ?? false,
     encode: (command) => encodeWrite(spec, command),
     decode: (bytes) => decodeWrite(spec, bytes),
+    refuseReadOnly,
     applyTo,
     reads: rowsOfWrite,
     applyAt,

@@ -32,6 +32,7 @@ export const Trait = {
   LimitsStoredBytes: 16,
   HasWholeFailure: 32,
   HasRanges: 64,
+  IsOfMirror: 128,
 } as const;
 
 /** Converts a `DecodeError` to a command result. Rethrows any other error. */

@@ -9,6 +9,7 @@
  *   0x04 move:u64           freeze or install receipt (receipts.ts)
  *   0x05 number:u64         totals journal (totals-table.ts)
  *   0x07                    handoff vector (handoffs.ts)
+ *   0x08                    read-only prefixes (read-only-table.ts)
  *   0x0e                    marker of unowned rows; local to the replica (unowned-rows.ts)
  *   0x10 key                record (record-codec.ts)
  *   0x11 slot:u16 key       slot index; value ignored, written when the key is created
@@ -41,6 +42,7 @@ export const Table = {
   Receipt: 0x04,
   TotalsJournal: 0x05,
   Handoffs: 0x07,
+  ReadOnly: 0x08,
   Unowned: 0x0e,
   Record: 0x10,
   SlotIndex: 0x11,

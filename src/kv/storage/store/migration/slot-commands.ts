@@ -7,11 +7,13 @@
  *   release           := move:f64 slots [install:position]
  *   freeze, fence, thaw := move:f64 round:f64 slots
  *   install           := move:f64 round:f64 slots digest:16 revision:f64 clock_ms:f64 freeze:position list(position)
+ *                        [read_only_list]    -- see read-only-table.ts. It needs feature level 6.
  *   init              := slots
  */
 
 import { DecodeError } from '../../../../raft/byte-reader.ts';
 import {
+  LEVEL_6,
   type MoveId,
   MoveOutcome,
   type SlotCommand,
@@ -29,6 +31,7 @@ import {
   writePosition,
   writeSlots,
 } from '../format/command-fields.ts';
+import { EMPTY_LIST_BYTES, readReadOnlyList, writeReadOnlyList } from '../state/read-only-table.ts';
 import type { SlotControl } from '../state/slot-control.ts';
 import type { StoreState } from '../state/store-state.ts';
 import { clearChanges } from './forget-command.ts';
@@ -48,6 +51,7 @@ type Step<Kind> = Extract<SlotCommand, { kind: Kind }>;
 
 interface StepSpec<Command extends SlotCommand>
   extends Pick<CommandDefinition<Command, SlotResponse>, 'kind' | 'tag' | 'apply'> {
+  readonly extension?: CommandDefinition<Command, SlotResponse>['extension'];
   readonly codec: BodyCodec<Command>;
   guard(control: SlotControl, slot: number, move: MoveId, round: number): Verdict;
 }
@@ -57,6 +61,7 @@ function defineStep<Command extends SlotCommand>(spec: StepSpec<Command>): Comma
   return defineCommand<Command, SlotResponse>({
     kind: spec.kind,
     tag: spec.tag,
+    extension: spec.extension,
     results: SLOT_RESULTS,
     ...spec.codec,
     apply(state, command, index, term) {
@@ -138,6 +143,7 @@ export const freeze = defineStep<Step<'freeze'>>({
 export const install = defineStep<Step<'install'>>({
   kind: 'install',
   tag: 12,
+  extension: { level: LEVEL_6, isUsedBy: ({ readOnly }) => readOnly !== undefined },
   codec: {
     write(writer, command) {
       ROUND_CODEC.write(writer, command);
@@ -146,6 +152,7 @@ export const install = defineStep<Step<'install'>>({
       writer.raw(digest).f64(command.revision).f64(command.clockMs);
       writePosition(writer, command.handoff.freeze);
       writeList(writer, command.handoff.inherited, (position) => writePosition(writer, position));
+      if (command.readOnly !== undefined) writeReadOnlyList(writer, command.readOnly);
     },
     read(reader) {
       const common = ROUND_CODEC.read(reader);
@@ -154,7 +161,12 @@ export const install = defineStep<Step<'install'>>({
       if (revision > MAX_REVISION) throw new DecodeError('has a revision out of range');
       const fields = { ...common, digest, revision, clockMs: reader.count('clock') };
       const freeze = readPosition(reader);
-      return { ...fields, handoff: { freeze, inherited: readList(reader, () => readPosition(reader)) } };
+      const handoff = { freeze, inherited: readList(reader, () => readPosition(reader)) };
+      return {
+        ...fields,
+        handoff,
+        ...(reader.remaining >= EMPTY_LIST_BYTES && { readOnly: readReadOnlyList(reader) }),
+      };
     },
   },
   guard: guards.checkInstall,
@@ -171,6 +183,8 @@ export const install = defineStep<Step<'install'>>({
     // Links the slots to the log of their source, for session tokens and watches.
     state.handoffs.merge(state.rows, [handoff.freeze, ...handoff.inherited]);
     state.history.append({ kind: 'arrived', freeze: handoff.freeze });
+    // This shard's leader may have an outdated map, and the slots must not be writable until it has caught up.
+    if (command.readOnly !== undefined) state.readOnly.merge(state.rows, command.readOnly);
     const { revision, clockMs } = state;
     state.receipts.put(state.rows, move, { kind: 'install', round, index, revision, clockMs, totals });
     return { kind: 'installed', index, totals };

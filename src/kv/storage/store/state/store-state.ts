@@ -26,6 +26,7 @@ import { Handoffs } from './handoffs.ts';
 import { History } from './history.ts';
 import { IdempotencyFilter } from './idempotency-filter.ts';
 import { ImportHighWaterMarks } from './import-high-water-marks.ts';
+import { ReadOnlyTable } from './read-only-table.ts';
 import { Receipts } from './receipts.ts';
 import { RecentChanges } from './recent-changes.ts';
 import { SlotTable } from './slot-table.ts';
@@ -65,6 +66,7 @@ export class StoreState {
   readonly receipts: Receipts;
   readonly txns: TxnTable;
   readonly handoffs: Handoffs;
+  readonly readOnly: ReadOnlyTable;
   readonly history: History;
   /** Not replicated. */
   readonly unowned: UnownedRows;
@@ -108,6 +110,7 @@ export class StoreState {
     this.txns = new TxnTable(this.#migrationHash);
     this.receipts = new Receipts(this.#migrationHash);
     this.handoffs = new Handoffs(this.#migrationHash);
+    this.readOnly = new ReadOnlyTable(this.#migrationHash);
     rows.loader?.expectLarge((row) => this.#mayBeLarge(row));
   }
 
@@ -128,8 +131,10 @@ export class StoreState {
       return state;
     }
     state.#readMeta(meta);
-    const { slots, dirtyKeys, tombstones, txns, receipts, handoffs } = state;
-    await Promise.all([slots, dirtyKeys, tombstones, txns, receipts, handoffs].map((table) => table.open(engine)));
+    const { slots, dirtyKeys, tombstones, txns, receipts, handoffs, readOnly } = state;
+    await Promise.all(
+      [slots, dirtyKeys, tombstones, txns, receipts, handoffs, readOnly].map((table) => table.open(engine)),
+    );
     state.history.open();
     state.unowned.open();
     if (slots.idempotencyRecords > 0) state.idempotencyFilter.invalidate();
@@ -170,7 +175,7 @@ export class StoreState {
     return { kind: 'not_serving', slot, state: control.state[slot] as SlotState, move: control.move[slot]! };
   }
 
-  /** Returns the hash of the dirty keys, tombstones, receipts, transactions and handoff vector. */
+  /** Returns the hash of the dirty keys, tombstones, receipts, transactions, handoff vector and read-only prefixes. */
   migrationHash(): string {
     return digestText(this.#migrationHash);
   }

@@ -9,7 +9,7 @@ import { entryKey } from '../../../api/data/log-keys.ts';
 import { isRefusal } from '../../../api/data/op-traits.ts';
 import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.ts';
 import { entryKeysOf, entryTaken } from '../commands/append.ts';
-import { applyWrite } from '../commands/apply-write.ts';
+import { applyWrite, WRITES } from '../commands/apply-write.ts';
 import { type Conflict, IdempotencyHandle, idempotencyRows } from '../commands/idempotency.ts';
 import { KeyHandle } from '../commands/key-handle.ts';
 import { type KeyAccess, protectsLocks } from '../commands/write.ts';
@@ -133,10 +133,12 @@ export function evaluate(state: StoreState, part: TxnPart, clockMs: number, copi
     const results: StepResult[] = [];
     let bytes = 0;
     for (const op of ops) {
+      const key = open(op.key);
       const result =
         op.kind === 'get'
-          ? getResult(open(op.key).read(), clockMs)
-          : applyWrite(dryRun(open(op.key)), op, protectsLocks(state));
+          ? getResult(key.read(), clockMs)
+          : (WRITES[op.kind].refuseReadOnly(state, key, op, part.mirroredPrefix) ??
+            applyWrite(dryRun(key), op, protectsLocks(state)));
       // A refusal fails the branch, and each further append might read a large record.
       if (op.kind === 'append' && isRefusal(result))
         return results.concat(Array(ops.length - results.length).fill(result));

@@ -3,6 +3,7 @@
  * `DecodeError`.
  *
  *   part    := traits:u8 started_ms:f64 [idempotency_key fingerprint:16] list(compare) list(op) list(op) [list(range)]
+ *              [length:u16 mirrored_prefix]    -- needs feature level 6
  *   range   := a comparison as in range-codec.ts. It needs feature level 5.
  *   compare := key (0 exists:u8 | 1 revision:f64 | 2 length:u32 value)
  *   op      := 0 key | tag:u8 length:u32 command    -- a get, or a write encoded as on its own, with a zeroed header
@@ -43,6 +44,7 @@ export function writePart(writer: ByteWriter, part: TxnPart): ByteWriter {
   writeList(writer, part.compare, (compare) => writeCompare(writer, compare));
   for (const branch of [part.success, part.failure]) writeList(writer, branch, (op) => writeOp(writer, op));
   if (ranges !== undefined) writeList(writer, ranges, (range) => writeRangeCompare(writer, range));
+  if (part.mirroredPrefix !== undefined) writer.bytes16(part.mirroredPrefix);
   return writer;
 }
 
@@ -58,6 +60,7 @@ export function readPart(reader: ByteReader): TxnPart {
     success: readList(reader, () => readOp(reader)),
     failure: readList(reader, () => readOp(reader)),
     ...((traits & Trait.HasRanges) !== 0 && { ranges: readList(reader, () => readRangeCompare(reader)) }),
+    ...((traits & Trait.IsOfMirror) !== 0 && { mirroredPrefix: reader.bytes16('prefix') }),
     ...((traits & Trait.LimitsStoredBytes) !== 0 && { limitsStoredBytes: true }),
     ...((traits & Trait.HasWholeFailure) !== 0 && { hasWholeFailure: true }),
   };
@@ -95,8 +98,9 @@ export function readShift(reader: ByteReader): TimeShift {
 }
 
 /** Lets the leader check disk space and its clock before proposing, without decoding the operations. */
-export function traitsOf({ success, failure, idempotency, limitsStoredBytes }: TxnPart): number {
+export function traitsOf({ success, failure, idempotency, limitsStoredBytes, mirroredPrefix }: TxnPart): number {
   let traits = (idempotency === null ? 0 : Trait.HasIdempotencyKey) | (limitsStoredBytes ? Trait.LimitsStoredBytes : 0);
+  if (mirroredPrefix !== undefined) traits |= Trait.IsOfMirror;
   for (const op of [...success, ...failure]) {
     if (op.kind !== 'get' && WRITES[op.kind].addsData) traits |= Trait.AddsData;
     if ('ttlMs' in op && op.ttlMs > 0) traits |= Trait.HasTtl;

@@ -8,13 +8,14 @@ export interface ShardPart {
   readonly part: TxnPart;
 }
 
-export const emptyPart = ({ startedMs, limitsStoredBytes = false }: TxnPart) => ({
+export const emptyPart = ({ startedMs, limitsStoredBytes = false, mirroredPrefix }: TxnPart) => ({
   compare: [] as Compare[],
   success: [] as TxnOp[],
   failure: [] as TxnOp[],
   idempotency: null,
   startedMs,
   limitsStoredBytes,
+  ...(mirroredPrefix !== undefined && { mirroredPrefix }),
 });
 
 /**

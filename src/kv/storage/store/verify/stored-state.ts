@@ -5,6 +5,7 @@ import { digestText } from '../../../api/format/digest.ts';
 import { META_KEY, Table, tableStart } from '../format/key-layout.ts';
 import { ChangeTable } from '../state/change-table.ts';
 import { Handoffs } from '../state/handoffs.ts';
+import { ReadOnlyTable } from '../state/read-only-table.ts';
 import { Receipts } from '../state/receipts.ts';
 import { type RowReader, SlotTable } from '../state/slot-table.ts';
 import { decodeMeta, type Meta } from '../state/store-state.ts';
@@ -26,7 +27,7 @@ export async function readStoredState(reader: RowReader): Promise<StoredState> {
   const slots = new SlotTable();
   const dirtyKeys = new ChangeTable(Table.DirtyKey, migrationHash);
   const tombstones = new ChangeTable(Table.Tombstone, migrationHash);
-  const others = [new TxnTable(migrationHash), new Receipts(migrationHash), new Handoffs(migrationHash)];
+  const others = [TxnTable, Receipts, Handoffs, ReadOnlyTable].map((Type) => new Type(migrationHash));
   for (const table of [slots, dirtyKeys, tombstones, ...others]) await table.open(reader);
   return { slots, dirtyKeys, tombstones, migrationHash: digestText(migrationHash), meta: decodeMeta(meta.value) };
 }

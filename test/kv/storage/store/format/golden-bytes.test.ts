@@ -140,6 +140,19 @@ describe('command encoding', () => {
     expect(decodeCommand(Buffer.from(bytes, 'hex'))).toEqual({ timestampMs: 5, command });
   });
 
+  it('encodes read-only prefixes alike in their own command and after an install', () => {
+    const list = { epoch: 5, prefixes: [{ hex: '612f', sinceEpoch: 2 }] };
+    const listBytes = bytesOf(FIVE, '01000000', '0200612f', TWO);
+    const [install, installBytes] = COMMANDS.find(([{ kind }]) => kind === 'install')!;
+    for (const [command, bytes] of [
+      [{ kind: 'set_read_only', list }, bytesOf('013c', STAMP, listBytes)],
+      [{ ...install, readOnly: list } as KvCommand, installBytes + listBytes],
+    ] as const) {
+      expect(hex(encodeCommand(command, 5))).toBe(bytes);
+      expect(decodeCommand(Buffer.from(bytes, 'hex'))).toEqual({ timestampMs: 5, command });
+    }
+  });
+
   it.each(COMMANDS)('is stable for %j', (command, bytes) => {
     expect(hex(encodeCommand(command, 5))).toBe(bytes);
     expect(decodeCommand(Buffer.from(bytes, 'hex'))).toEqual({ timestampMs: 5, command });
