@@ -12,6 +12,7 @@ import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { Level } from 'level';
+import { syncFile } from '../../src/file-system.ts';
 import { cachedBinary, packagedBinary } from './leveldb-binary.ts';
 
 const SOURCE = join(import.meta.dirname, 'source');
@@ -145,6 +146,8 @@ async function compile(compiler: readonly string[], platform: Platform, binary: 
     const unfinished = join(own, 'unfinished.node');
     await run([...compiler, ...units.map(({ object }) => object), ...platform.link, '-o', unfinished]);
     await load(unfinished);
+    // A binary that a power failure has cut short would crash every node that loads it.
+    await syncFile(unfinished);
     fs.renameSync(unfinished, binary);
     fs.writeFileSync(`${binary}.stamp`, stampOf(binary));
   } finally {

@@ -41,7 +41,7 @@ function stageServer(): string {
   const paths = ['dist', 'deploy', ...DOCUMENTS, 'package-lock.json', '.npmrc'];
   const directory = stage('quorate', Object.fromEntries(paths.map((path) => [path, path])));
   const { packages } = JSON.parse(readFileSync(join(ROOT, 'package-lock.json'), 'utf8'));
-  const { scripts, devDependencies, devEngines, ...published } = root;
+  const { scripts, devDependencies, ...published } = root;
   writeJson(join(directory, 'package.json'), {
     ...published,
     // Package managers ignore a package's lock file. Exact versions give at least the direct dependencies that were tested.

@@ -22,8 +22,12 @@ function repairGlobalInstall(): void {
   execSync('npm ci --global=false --include=dev --ignore-scripts', { cwd: ROOT, stdio: 'inherit' });
 }
 
+// `npx quorate` in a checkout runs this script each time, and hides its output.
+const isBuiltForNpx = env['npm_command'] === 'exec' && existsSync(join(ROOT, root.bin.quorate));
 // npm sets this variable for the `npm install` in the clone, and runs this script again when it packs the clone.
-if (env['_PACOTE_NO_PREPARE_'] === undefined) {
+const isBuiltLater = env['_PACOTE_NO_PREPARE_'] !== undefined;
+
+if (!isBuiltForNpx && !isBuiltLater) {
   if (env['npm_config_global'] === 'true' && !existsSync(join(ROOT, 'node_modules'))) repairGlobalInstall();
   await import('./main.ts');
 }

@@ -133,6 +133,11 @@ describe.each(['a container', 'no other source'])('a default profile beside %s',
 
   it.each([
     ['its process fails', profile('credential_process = echo vault is sealed >&2 && exit 3'), 'vault is sealed'],
+    [
+      'its process has a secret argument',
+      profile('credential_process = exit 3 && echo hunter2'),
+      /^(?!.*hunter2).*credential_process failed/s,
+    ],
     ['its process prints no keys', profile('credential_process = echo hello'), 'invalid JSON'],
     ['its secret key is missing', profile('aws_access_key_id = a'), 'profile default'],
     ['its source profile is missing', profile('role_arn = arn\nsource_profile = gone'), 'gone'],

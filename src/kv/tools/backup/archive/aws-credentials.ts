@@ -37,7 +37,10 @@ export function awsCredentials(env: NodeJS.ProcessEnv): (isRejected: boolean) =>
     const [name, provider] = chooseProvider(env, hasProfile);
     const origin = name ? `AWS credentials from ${name}` : 'no AWS credentials';
     const callerClientConfig = { region: async () => regionOf(env, profile) };
-    const fail = (error: Error) => Promise.reject(new CredentialsError(`cannot get ${origin}: ${error.message}`));
+    // The error of a `credential_process` quotes its command line, which may contain a secret.
+    const causeOf = ({ message }: Error): string =>
+      message.replace(/^Command failed: .*/, 'credential_process failed:');
+    const fail = (error: Error) => Promise.reject(new CredentialsError(`cannot get ${origin}: ${causeOf(error)}`));
     return async () => ({ origin, profile, keys: (await provider?.({ callerClientConfig }).catch(fail)) ?? null });
   }
 
