@@ -183,8 +183,10 @@ export class SimCluster {
     clock.jumpWall(machine.wallOffsetMs);
     const random = this.random.fork(`${id}-life-${++this.#starts}`);
     const events = new EventLog(id, clock, (level, text, fields) => {
-      if (level === 'error') this.errors.push(`${id}: ${text} ${JSON.stringify(fields)}`);
-      if (level === 'warn') this.warnings.push(`${id}: ${text}`);
+      // Tests take majorities away on purpose.
+      const isFault = level === 'error' && fields['event'] !== 'majority_lost';
+      if (isFault) this.errors.push(`${id}: ${text} ${JSON.stringify(fields)}`);
+      else if (level === 'error' || level === 'warn') this.warnings.push(`${id}: ${text}`);
     });
     const reopen = (): void => {
       this.kill(id);

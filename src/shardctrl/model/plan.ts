@@ -80,7 +80,11 @@ export interface ShardResize {
   readonly before: readonly NodeId[];
   /** The expected members until the change is done, then the actual ones. */
   readonly after: readonly NodeId[];
-  readonly phase: 'waiting' | 'changing' | 'done';
+  /**
+   * `outlasting`: the plan has ended, and the membership change goes on. Below feature level 6, such a resize stays
+   * `changing` for ever, and its outcome is not recorded.
+   */
+  readonly phase: 'waiting' | 'changing' | 'outlasting' | 'done';
 }
 
 /** Limits set by the operator. */

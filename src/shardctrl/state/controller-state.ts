@@ -26,6 +26,8 @@ import {
   type PlanMove,
   type PlanState,
   type PlanSummary,
+  pendingResizes,
+  type ShardResize,
   type SlotBatch,
   type StoredReceipt,
   shareByAfter,
@@ -34,11 +36,12 @@ import {
 import { EPOCHS_KEPT, PLAN_EPOCHS_KEPT_MS, PLAN_SUMMARIES_KEPT, PLANS_KEPT } from '../model/retention.ts';
 import { layoutToSave, type SavedLayout } from '../model/saved-layout.ts';
 import { type ClusterSettings, SETTINGS_DEFAULT } from '../model/settings.ts';
-import type { ShardEntry, ShardMap } from '../model/shard-map.ts';
+import { groupOf, nodesOf, type ShardEntry, type ShardMap } from '../model/shard-map.ts';
 import type { MoveId } from '../model/shard-port.ts';
 import type { ShareBy, SlotStatsSnapshot } from '../model/slot-stats.ts';
 import type { VerificationRecord } from '../model/verification.ts';
 import type { LaterPlan } from '../planner/receipt-audit.ts';
+import { hasSize } from '../planner/resize-planner.ts';
 import { type UndoBasis, undoneBy } from '../planner/undo-planner.ts';
 import { AccessState } from './access-state.ts';
 import { DigestedRows, decodeRow, RowKind, rowKey } from './controller-rows.ts';
@@ -300,6 +303,7 @@ export class ControllerState {
   retire({ id: shard, members, joining }: ShardEntry, retiredMs: number): void {
     const epoch = this.changeMap({ kind: 'retired', shard });
     this.dropChange(shard);
+    this.#trackOutlastingResizes(shard, false);
     const { [shard]: historyEnd, ...lastFreezes } = this.#requireMeta().lastFreezes ?? {};
     if (historyEnd !== undefined) this.#putMeta({ lastFreezes });
     this.putTombstone({ shard, members: [...members, ...joining], epoch, retiredMs, historyEnd });
@@ -327,6 +331,38 @@ export class ControllerState {
 
   dropChange(group: GroupId): void {
     if (this.#changes.delete(group)) this.#rows.delete(rowKey(RowKind.Change, group));
+  }
+
+  /** Drops all membership changes, without taking any of them as completed. */
+  dropAllChanges(): void {
+    for (const group of [...this.#changes.keys()]) {
+      this.dropChange(group);
+      this.#trackOutlastingResizes(group, false);
+    }
+  }
+
+  /** Updates the plans that resize the shard. Call it after a membership change has started or ended. */
+  trackResizes(shard: GroupId, completed: boolean): void {
+    const plan = this.runningPlan();
+    const resize = pendingResizes(plan).find((each) => each.shard === shard);
+    if (plan !== null && resize !== undefined) this.#trackResize(plan, resize, completed);
+    this.#trackOutlastingResizes(shard, completed);
+  }
+
+  #trackOutlastingResizes(shard: GroupId, completed: boolean): void {
+    for (const plan of this.plans()) {
+      const resize = plan.resizes?.find((each) => each.shard === shard && each.phase === 'outlasting');
+      if (resize !== undefined) this.#trackResize(plan, resize, completed);
+    }
+  }
+
+  #trackResize(plan: PlanState, resize: ShardResize, completed: boolean): void {
+    const group = groupOf(this.requireMap(), resize.shard)!;
+    const updated: ShardResize =
+      completed && hasSize(group, resize.after.length)
+        ? { ...resize, after: nodesOf(group), phase: 'done' }
+        : { ...resize, phase: this.#changes.has(resize.shard) ? 'changing' : 'waiting' };
+    this.putPlan({ ...plan, resizes: plan.resizes!.map((each) => (each === resize ? updated : each)) });
   }
 
   get lastBackup(): LastBackup | null {

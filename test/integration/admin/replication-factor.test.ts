@@ -70,3 +70,14 @@ it('starts no change after a cancellation', { tags: 'slow' }, async () => {
   expect(await latest(cluster)).toMatchObject({ state: 'cancelled', replica_changes: [{}, { phase: 'cancelled' }] });
   expect(voters(cluster)[1]).toHaveLength(3);
 });
+
+it('reports the changes that finish after a cancellation', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 4, shards: 3 });
+  const { id } = unwrap(await reshard(cluster, { shards: 3, replicas: 4 }));
+  await cluster.until(() => cluster.controller().changes().length > 0, 'a change to begin');
+  unwrap(await cluster.settle(cluster.node('n1').admin.cancelPlan({ id }, TIMEOUT_MS)));
+  await cluster.scheduler.runFor(20_000);
+  const phases = voters(cluster).map(({ length }) => (length === 4 ? 'done' : 'cancelled'));
+  expect(phases).toContain('done');
+  expect((await latest(cluster)).replica_changes?.map(({ phase }) => phase)).toEqual(phases);
+});

@@ -9,7 +9,7 @@ beforeEach(async () => {
   await cluster.scheduler.runFor(6_000);
 });
 
-const events = async (id: string, level: 'info' | 'warn' = 'info', limit = 1_000) =>
+const events = async (id: string, level: 'info' | 'warn' | 'error' = 'info', limit = 1_000) =>
   unwrap(await cluster.settle(cluster.node(id).admin.events({ level, limit }, 8_000)));
 
 /** Returns the matching events, oldest first, as `nodes: message`. */
@@ -42,6 +42,10 @@ it('explains a lost quorum from the surviving node', { tags: 'slow' }, async () 
     's1 has no reachable leader',
     's1 has no reachable majority',
     'the controller has no reachable leader',
+    'the controller has no reachable majority',
+  ]);
+  expect((await events('n3', 'error')).events.map(({ message }) => message).sort()).toEqual([
+    's1 has no reachable majority',
     'the controller has no reachable majority',
   ]);
   expect((await events('n3', 'warn', 2)).events).toEqual(view.events.slice(0, 2));

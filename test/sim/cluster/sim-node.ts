@@ -524,6 +524,8 @@ export class SimNode extends SimMachine {
     // Operations that were waiting for the failed sync log its error.
     if (this.#syncFails && JSON.stringify(fields).includes(IO_ERROR)) return true;
     if (this.#options.tornPages && /^digests .*differ/.test(`${fields['reason'] ?? text}`)) return true;
+    // Crashes and partitions take majorities away.
+    if (fields['event'] === 'majority_lost') return true;
     if (fields['event'] === 'plan_failed') return isShortPause(`${fields['reason']}`);
     if (/wrong_incarnation/.test(text)) return this.#options.anyWiped();
     // The requester checks the result (see final-verification.ts).

@@ -183,7 +183,11 @@ const replicaChange = component('ReplicaChange', {
   shard: z.string(),
   before: strings,
   after: strings.describe('The expected members; once done, the actual ones'),
-  phase: z.enum(['planned', 'waiting', 'changing', 'done', 'failed', 'cancelled']),
+  phase: z
+    .enum(['planned', 'waiting', 'changing', 'done', 'failed', 'cancelled', 'unknown'])
+    .describe(
+      'A change that has begun goes on after its plan has stopped. unknown: that happened below feature level 6, which does not record the outcome',
+    ),
 });
 
 /** Keys and bytes are as of planning, or null if unknown. */

@@ -1,4 +1,5 @@
 /** Renders a plan before it starts: moves, new shards, resulting distribution and estimated duration. */
+import { replicaEffects } from '../../api/admin/plan-effects.ts';
 import { listText } from '../../api/text/list.ts';
 import type { PlanMoveView, PlanView } from '../../client/index.ts';
 import type { Colors } from '../common/output.ts';
@@ -134,7 +135,8 @@ function sharesText(shares: readonly (readonly [shard: string, slots: number])[]
 }
 
 /** Sums up a dry run. Example: `splits off 4096 slots (100 keys, 2.0 KiB), retires 1 shard`. */
-export function amountsText({ moves, replica_changes: changes = [], retired_shards: retired = [] }: PlanView): string {
+export function amountsText(plan: PlanView): string {
+  const { moves, retired_shards: retired = [] } = plan;
   const amountOf = (method: PlanMoveView['method'], verb: string): string[] => {
     const alike = moves.filter((move) => move.method === method);
     const total = (field: 'slot_count' | 'keys' | 'bytes') => alike.reduce((sum, move) => sum + (move[field] ?? 0), 0);
@@ -146,10 +148,12 @@ export function amountsText({ moves, replica_changes: changes = [], retired_shar
   return [
     ...amountOf('split', 'splits off'),
     ...amountOf('copy', 'copies'),
-    ...(changes.length === 0 ? [] : [`changes the replicas of ${plural(changes.length, 'shard')}`]),
+    ...replicaEffects(plan),
     ...(retired.length === 0 ? [] : [`retires ${plural(retired.length, 'shard')}`]),
   ].join(', ');
 }
+
+export const warningLines = ({ warnings = [] }: PlanView): string[] => warnings.map((text) => `warning: ${text}`);
 
 export async function renderPlan(colors: Colors, plan: PlanView): Promise<string> {
   const spec = specText(plan);

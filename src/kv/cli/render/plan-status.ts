@@ -15,6 +15,7 @@ import {
   replicaChangeList,
   SIZE_COLUMNS,
   speedText,
+  warningLines,
 } from './plan-preview.ts';
 import { numeric, renderTable } from './table.ts';
 
@@ -140,6 +141,7 @@ export async function renderStatus(colors: Colors, plan: PlanView): Promise<stri
     plan.ended === undefined ? '' : `, took ${durationText(Date.parse(plan.ended) - Date.parse(plan.created))}`;
   const lines = [`${planHeadline(colors, plan)}  (${planSummary(plan)}, created ${plan.created}${took})`];
   if (plan.cause !== undefined) lines.push(plan.cause);
+  lines.push(...warningLines(plan));
   if (hasOwnSpeed(plan)) lines.push(speedText(plan));
   lines.push(...(await moveLines(colors, plan)));
   if (plan.eta_ms !== undefined)
@@ -152,8 +154,8 @@ export async function renderStatus(colors: Colors, plan: PlanView): Promise<stri
 }
 
 export async function renderCancellation(colors: Colors, plan: PlanView): Promise<string> {
-  const head = planHeadline(colors, plan);
-  return hasOutcomes(plan) ? `${head}\n${await renderOutcomes(colors, plan)}` : head;
+  const outcomes = hasOutcomes(plan) ? [await renderOutcomes(colors, plan)] : [];
+  return [planHeadline(colors, plan), ...outcomes, ...(await replicaChangeList(plan))].join('\n');
 }
 
 const BATCH_COLUMNS = [

@@ -6,6 +6,8 @@ const PROBLEM_MS = 2_000;
 
 export interface Condition {
   readonly ok: boolean;
+  /** A problem is logged as a warning, unless this is set. */
+  readonly isError?: boolean;
   /** Also identifies the condition. */
   readonly message: string;
   readonly fields: Readonly<Record<string, unknown>>;
@@ -21,7 +23,7 @@ export class ConditionLog<Subject> {
     this.#event = event;
   }
 
-  observe(subject: Subject, { ok, message, fields }: Condition): void {
+  observe(subject: Subject, { ok, isError, message, fields }: Condition): void {
     const nowMs = this.#clock.monotonicMs();
     let seen = this.#seen.get(subject);
     if (seen?.message !== message) {
@@ -30,7 +32,7 @@ export class ConditionLog<Subject> {
     }
     if (seen.logged === message || (!ok && nowMs - seen.sinceMs < PROBLEM_MS)) return;
     seen.logged = message;
-    this.#event(ok ? 'info' : 'warn', message, fields);
+    this.#event(ok ? 'info' : isError ? 'error' : 'warn', message, fields);
   }
 
   /**

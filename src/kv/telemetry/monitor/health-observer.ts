@@ -104,7 +104,7 @@ function majorityCondition(group: GroupId, ok: boolean): Condition {
   const name = groupName(group);
   return ok
     ? { ok, message: `${name} has a majority again`, fields: { event: 'majority_regained', group } }
-    : { ok, message: `${name} has no reachable majority`, fields: { event: 'majority_lost', group } };
+    : { ok, isError: true, message: `${name} has no reachable majority`, fields: { event: 'majority_lost', group } };
 }
 
 function readinessCondition(self: NodeId, { checks }: ReadinessView): Condition {

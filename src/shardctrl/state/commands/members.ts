@@ -6,7 +6,6 @@ import { checkDrain } from '../../model/drain-check.ts';
 import { FIRST_LEVEL, LEVEL_2, LEVEL_4 } from '../../model/feature-level.ts';
 import { MAX_REPLICAS, MIN_REPLICAS } from '../../model/limits.ts';
 import { drainCause, type MemberChange } from '../../model/member-change.ts';
-import { pendingResizes, type ShardResize } from '../../model/plan.ts';
 import {
   CONTROLLER_GROUP,
   type GroupMembers,
@@ -18,14 +17,12 @@ import {
   isMember,
   isReplacing,
   ledBy,
-  nodesOf,
   preferredLeaderCounts,
   reusableId,
   type ShardMap,
   type ShardMember,
 } from '../../model/shard-map.ts';
 import { drainViewOf } from '../../planner/placement.ts';
-import { hasSize } from '../../planner/resize-planner.ts';
 import type { ControllerState } from '../controller-state.ts';
 import { defineCommand, field } from './define.ts';
 import type { ControllerResult } from './result.ts';
@@ -93,7 +90,7 @@ export const changeMembers = defineCommand(
       startedMs: timestampMs,
       givenUp: null,
     });
-    trackResize(state, group, false);
+    state.trackResizes(group, false);
     return { kind: 'change_started', change: index, epoch };
   },
 );
@@ -175,7 +172,7 @@ export const membersChanged = defineCommand(
       if (replicas !== current.replicas) state.changeMap({ kind: 'replicas', group, replicas });
       moveWaitingChildren(state, group, target);
     } else if (current.joining.length > 0) state.changeMap({ kind: 'joining', group, joining: [] });
-    trackResize(state, group, target !== undefined);
+    state.trackResizes(group, target !== undefined);
     return { kind: 'ok' };
   },
 );
@@ -186,19 +183,6 @@ function moveWaitingChildren(state: ControllerState, source: GroupId, target: re
     if (splitFrom !== source || state.batches.values().some(({ to }) => to === id)) continue;
     state.changeMap({ kind: 'members', group: id, members: ledBy(target, members[0]!.node) });
   }
-}
-
-/** Updates the running plan's resize of the shard, if any, after a membership change has started or ended. */
-function trackResize(state: ControllerState, shard: GroupId, completed: boolean): void {
-  const plan = state.runningPlan();
-  const resize = pendingResizes(plan).find((each) => each.shard === shard);
-  if (plan?.resizes === undefined || resize === undefined) return;
-  const group = groupOf(state.requireMap(), shard)!;
-  const updated: ShardResize =
-    completed && hasSize(group, resize.after.length)
-      ? { ...resize, after: nodesOf(group), phase: 'done' }
-      : { ...resize, phase: state.changes.has(shard) ? 'changing' : 'waiting' };
-  state.putPlan({ ...plan, resizes: plan.resizes.map((each) => (each === resize ? updated : each)) });
 }
 
 /** Aborts a change by resetting its target to the previous members. */

@@ -2,8 +2,8 @@
 
 import * as z from 'zod';
 import type { GroupId } from '../../../raft/index.ts';
-import { FIRST_LEVEL, LEVEL_4, LEVEL_5 } from '../../model/feature-level.ts';
-import { isMoved, MAX_WARNINGS, type PlanId, type PlanMove, type PlanState, pendingResizes } from '../../model/plan.ts';
+import { FIRST_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6 } from '../../model/feature-level.ts';
+import { isMoved, MAX_WARNINGS, type PlanId, type PlanMove, type PlanState, pendingResizes, type ShardResize } from '../../model/plan.ts';
 import { isFormed, shardName } from '../../model/shard-map.ts';
 import type { ControllerState } from '../controller-state.ts';
 import { defineCommand, field } from './define.ts';
@@ -151,10 +151,17 @@ export const planFinished = defineCommand(
       ending: null,
       endedMs: timestampMs,
       warnings: [...plan.warnings, ...command.warnings],
+      ...(plan.resizes && state.level >= LEVEL_6 && { resizes: plan.resizes.map((each) => afterPlan(state, each)) }),
     });
     return { kind: 'ok' };
   },
 );
+
+/** A plan that stops early does not wait for its membership changes, because one may be stuck without a majority. */
+function afterPlan(state: ControllerState, resize: ShardResize): ShardResize {
+  if (resize.phase !== 'changing') return resize;
+  return { ...resize, phase: state.changes.has(resize.shard) ? 'outlasting' : 'waiting' };
+}
 
 /** A plan that stops early leaves behind no shard without slots: neither a new one, nor one that it has already emptied. */
 function retireEmptyShards(state: ControllerState, { newShards, retiring }: PlanState, timestampMs: number): void {

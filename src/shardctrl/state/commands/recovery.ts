@@ -41,7 +41,7 @@ export const recover = defineCommand(
 
 function abandonWork(state: ControllerState, timestampMs: number): void {
   for (const move of [...state.batches.keys()]) state.dropBatch(move);
-  for (const group of [...state.changes.keys()]) state.dropChange(group);
+  state.dropAllChanges();
   const plan = state.runningPlan();
   if (plan === null) return;
   const reason = 'ended by the recovery from a lost majority';

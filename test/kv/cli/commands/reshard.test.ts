@@ -90,6 +90,47 @@ describe('reshard', () => {
     expect(err.includes('The plan copies 8192 slots')).toBe(flags.length === 0);
   });
 
+  describe('a change of replicas', () => {
+    const shrinking = (state: string, phase: string, warnings: string[] = []) => {
+      const change = { shard: 's1', before: ['n1', 'n2', 'n3'], after: ['n1', 'n2'], phase };
+      return plan(state, [], { new_shards: [], replica_changes: [change], warnings });
+    };
+    const NOT_RESTORED = 'the number of replicas is not restored: s1 cannot grow to 3 replicas';
+
+    test('is confirmed with its numbers and its warnings', async () => {
+      const draft = shrinking('planned', 'planned', ['this plan lowers the fault tolerance']);
+      const { err } = await runAgainst(
+        (request) => json(200, request.method === 'GET' ? CLUSTER : draft),
+        ['reshard', '--replicas', '2'],
+        (args) => runInProcess(args, { stdin: 'n\n', isTerminal: true }),
+      );
+      expect(err).toContain('of 1 shard from 3 to 2.\nwarning: this plan lowers the fault tolerance\nContinue?');
+    });
+
+    test('that goes on is shown by cancel', async () => {
+      const { out } = await runAgainst(() => json(200, shrinking('cancelled', 'changing')), ['reshard', 'cancel']);
+      expect(out).toContain('s1 3 → 2 replicas (-n3): changing');
+    });
+
+    test.each([
+      [NOT_RESTORED, false],
+      ['the shards already have the layout from before plan 5', true],
+    ])('has left nothing to undo if the preview says "%s": %s', async (warning, expected) => {
+      const empty = plan('planned', [], { new_shards: [], warnings: [warning] });
+      const { err } = await runAgainst(
+        (request) => json(200, isDryRun(request) ? empty : shrinking('done', 'done')),
+        ['reshard', 'undo', '--dry-run'],
+      );
+      expect(err.includes('nothing to undo')).toBe(expected);
+    });
+
+    test('that an undo has left out is shown by status', async () => {
+      const undo = plan('done', [], { new_shards: [], warnings: [NOT_RESTORED] });
+      const { out } = await runAgainst(() => json(200, undo), ['reshard', 'status']);
+      expect(out).toContain(`warning: ${NOT_RESTORED}`);
+    });
+  });
+
   test.each([['reshard --shards 3'], ['reshard --shards 3 --yes'], ['reshard undo 5'], ['move --slots 1 --to s2']])(
     '%s starts only the plan that it has previewed',
     async (command) => {

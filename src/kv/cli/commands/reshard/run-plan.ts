@@ -6,7 +6,7 @@ import { confirmChange } from '../../common/confirm.ts';
 import { CliError, ExitCode } from '../../common/errors.ts';
 import { colorsFor, info, type OutputFormat, print, printAndFail, warn, write } from '../../common/output.ts';
 import { poll } from '../../common/poll.ts';
-import { amountsText, renderPlan } from '../../render/plan-preview.ts';
+import { amountsText, renderPlan, warningLines } from '../../render/plan-preview.ts';
 import { planBars, planLog } from '../../render/plan-progress.ts';
 import { isFinished, planHeadline, planStateText, renderStatus } from '../../render/plan-status.ts';
 
@@ -51,7 +51,9 @@ export async function runPlan(client: QuorateClient, { output, dryRun, watch, ye
   process.exitCode = ExitCode.Failed;
   if (output === 'table') await write(`${await renderPlan(colors, preview)}\n`);
   const amounts = amountsText(preview);
-  const hasAsked = await confirmChange(client, yes, () => (amounts === '' ? null : `The plan ${amounts}.`));
+  // The preview's tables may have pushed the warnings off the screen.
+  const change = amounts === '' ? null : [`The plan ${amounts}.`, ...warningLines(preview)].join('\n');
+  const hasAsked = await confirmChange(client, yes, () => change);
   // The server checks the layout. On the same layout, a confirmed split can still turn into a long copy if a disk fills up.
   if (hasAsked && outlineOf(await submit({ dryRun: true, ifLayout: preview.layout })) !== outlineOf(preview))
     throw new CliError('the cluster has changed since the preview, so the plan was not started; run the command again');

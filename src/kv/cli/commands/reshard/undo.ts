@@ -1,9 +1,9 @@
 /** `quorate reshard undo`: starts a plan that restores the layout from before an earlier plan. */
 import type { Argv } from 'yargs';
 import { defaultUndo } from '../../../api/admin/default-undo.ts';
+import { isAlreadyReached } from '../../../api/admin/plan-effects.ts';
 import { type GlobalOptions, parsePlanLimits } from '../../args/options.ts';
 import { warn } from '../../common/output.ts';
-import { amountsText } from '../../render/plan-preview.ts';
 import { withClient } from '../with-client.ts';
 import { latestPlan, PLAN_ID, type PlanStep, RUN_OPTIONS, runPlan } from './run-plan.ts';
 
@@ -27,7 +27,7 @@ export const undo = (yargs: Argv<GlobalOptions>) =>
         const id = args.id ?? (await defaultUndo(latest!, (plan) => client.admin.planStatus(plan)));
         async function submit({ dryRun, ifLayout }: PlanStep) {
           const plan = await client.admin.undoPlan(id, { dryRun, ifLayout, method: args.method, ...limits });
-          if (dryRun && id === latest?.id && amountsText(plan) === '')
+          if (dryRun && id === latest?.id && isAlreadyReached(plan))
             warn(
               `the latest plan, ${id}, has left nothing to undo; for an earlier plan, run 'quorate reshard undo ID'`,
             );

@@ -4,6 +4,7 @@ import {
   countSlots,
   type DraftForecast,
   formatSlots,
+  isFinished,
   isMoved,
   type PlanDraft,
   type PlanLimits,
@@ -11,6 +12,7 @@ import {
   type PlanState,
   type PlanThroughput,
   type ShardMap,
+  type ShardResize,
   type SlotBatch,
   type SlotSizes,
   type StoredReceipt,
@@ -23,6 +25,8 @@ import { endingOf } from './plan-ending.ts';
 import { planEta, progressOf } from './plan-eta.ts';
 import { balanceView, newShardView, placedShardView, predictedView } from './plan-preview.ts';
 import { withActualResult } from './plan-result.ts';
+
+type ReplicaChangeView = NonNullable<PlanView['replica_changes']>[number];
 
 export function planView(
   plan: PlanState,
@@ -53,7 +57,7 @@ export function planView(
     serving: plan.pruned ? plan.status === 'done' : plan.moves.every(isMoved),
     longest_pause_ms: pausesMs.length === 0 ? null : Math.round(pausesMs.reduce((a, b) => Math.max(a, b))),
     shares: sharesOf(result.shares),
-    new_shards: result.newShards.map(newShardView),
+    new_shards: result.newShards.map((shard) => ({ ...newShardView(shard), ...relocatedMembers(plan, shard.id) })),
     retired_shards: result.retiring.map(shardName),
     warnings: plan.pruned ? ['the moves and receipts of this old plan are no longer kept'] : plan.warnings,
     ...commonFields(result),
@@ -127,9 +131,21 @@ function replicaChanges(
     shard: shardName(shard),
     before,
     after,
-    phase: phase === 'done' || state === 'running' || state === 'paused' ? phase : state,
+    phase: resizePhase(phase, state),
   }));
   return changes.length === 0 ? {} : { replica_changes: changes };
+}
+
+function resizePhase(phase: ShardResize['phase'], state: PlanView['state']): ReplicaChangeView['phase'] {
+  if (phase === 'outlasting') return 'changing';
+  if (phase === 'done' || state === 'running' || state === 'paused') return phase;
+  return phase === 'changing' ? 'unknown' : state;
+}
+
+/** A shard that is split off starts on the nodes of its source, and stays there if the plan stops before moving it. */
+function relocatedMembers(plan: PlanState, shard: number): { members: readonly string[] } | undefined {
+  const resize = plan.resizes?.find((each) => each.shard === shard);
+  return resize && { members: isFinished(plan) && resize.phase === 'waiting' ? resize.before : resize.after };
 }
 
 const methodOf = (split: boolean | undefined): PlanMoveView['method'] => (split ? 'split' : 'copy');
