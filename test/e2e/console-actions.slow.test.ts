@@ -65,15 +65,15 @@ describe.skipIf(!HAS_CHROMIUM)('actions in the web console', () => {
   });
 
   it.each([
-    ['changed', () => client.put('doomed', 'new')],
-    ['deleted', () => client.delete('doomed')],
-  ])('says when the key to delete was %s', async (_, change) => {
+    ['changed', () => client.put('doomed', 'new'), 'The key has changed'],
+    ['deleted', () => client.delete('doomed'), 'The key is gone'],
+  ])('says when the key to delete was %s', async (_, change, reason) => {
     tab.provoked = /404/;
     await client.put('doomed', 'old');
     await visit('keys?key=doomed');
     await tab.press('Delete');
     await change();
-    await expectObsolete('Delete this key?', 'Delete key', 'The key has changed or is gone');
+    await expectObsolete('Delete this key?', 'Delete key', reason);
   });
 
   it('says when the role to delete is gone', async () => {
@@ -245,8 +245,11 @@ describe.skipIf(!HAS_CHROMIUM)('actions in the web console', () => {
     await visit('events');
     await tab.sees('The drain of n4 finished');
     for (const id of ['n2', 'n3']) await cluster.kill(cluster.node(id));
+    await tab.press('Errors');
     await tab.sees('The controller has no reachable majority');
     await tab.sees(/s\d+ has no reachable majority/);
+    await tab.press('All');
+    await tab.sees('The drain of n4 finished');
     expect(await tab.page.getByText(/^The drain of n4 (started|finished)/).count()).toBe(2);
     for (const id of ['n2', 'n3']) cluster.startNode(cluster.node(id));
     await tab.sees('The controller has a majority again');

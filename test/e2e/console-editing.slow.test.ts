@@ -15,16 +15,6 @@ describe.skipIf(!HAS_CHROMIUM)('editing in the web console', () => {
     await tab.press('Edit');
   }
 
-  /** Answers the browser's questions with `choice`. Returns their texts, or `beforeunload`, as they appear. */
-  function answer(choice: 'accept' | 'dismiss'): string[] {
-    const questions: string[] = [];
-    tab.page.removeAllListeners('dialog').on('dialog', (question) => {
-      questions.push(question.message() || question.type());
-      void question[choice]();
-    });
-    return questions;
-  }
-
   /** Holds back the tab's writes until the returned function is called. */
   async function delayWrites(): Promise<() => void> {
     let release!: () => void;
@@ -98,12 +88,12 @@ describe.skipIf(!HAS_CHROMIUM)('editing in the web console', () => {
       await tab.labelled('Key').fill('late/1');
       const release = await delayWrites();
       await tab.press('Save');
-      const questions = answer('accept');
+      const questions = tab.answer('accept');
       await tab.page.goto('/ui/#/keys?key=bulk/3');
       await tab.press('Edit');
       expect(questions).toEqual([expect.stringContaining('does not cancel')]);
       await tab.labelled('Value').fill('next');
-      const later = answer('dismiss');
+      const later = tab.answer('dismiss');
       await Promise.all([tab.page.waitForEvent('requestfinished', (request) => request.method() === 'PUT'), release()]);
       await tab.link('Nodes').click();
       await expect.poll(() => later, POLL).toEqual(['Leave without saving your changes?']);
@@ -134,7 +124,7 @@ describe.skipIf(!HAS_CHROMIUM)('editing in the web console', () => {
     ])('with only its %s changed is not left without a question', async (label, text) => {
       await visit('keys?new=true');
       await tab.labelled(label).fill(text);
-      const questions = answer('dismiss');
+      const questions = tab.answer('dismiss');
       await tab.link('Nodes').click();
       await expect.poll(() => questions, POLL).toHaveLength(1);
       await tab.page.close({ runBeforeUnload: true });
@@ -145,11 +135,11 @@ describe.skipIf(!HAS_CHROMIUM)('editing in the web console', () => {
     it('is dropped at logout only after a question', async () => {
       await edit('bulk/5');
       await tab.labelled('Value').fill('mine');
-      const questions = answer('dismiss');
+      const questions = tab.answer('dismiss');
       await tab.press('Log out');
       expect(questions).toHaveLength(1);
       expect(await tab.labelled('Value').inputValue()).toBe('mine');
-      answer('accept');
+      tab.answer('accept');
       await tab.press('Log out');
       await tab.sees('requires a token');
     });
@@ -158,13 +148,13 @@ describe.skipIf(!HAS_CHROMIUM)('editing in the web console', () => {
       await visit('access');
       await tab.press(button);
       await tab.labelled('Name').fill('draft');
-      const questions = answer('dismiss');
+      const questions = tab.answer('dismiss');
       await tab.page.keyboard.press('Escape');
       await expect.poll(() => questions, POLL).toHaveLength(1);
       await tab.page.evaluate('location.reload()');
       await expect.poll(() => questions[1], POLL).toBe('beforeunload');
       expect(await tab.labelled('Name').inputValue()).toBe('draft');
-      answer('accept');
+      tab.answer('accept');
       await tab.page.keyboard.press('Escape');
       await dialog().waitFor({ state: 'detached' });
     });

@@ -48,12 +48,36 @@ export class ConsoleTab {
     await this.page.keyboard.press('Enter');
   }
 
-  /** Returns the findings of axe, of any impact, once the page has loaded its data. */
-  async accessibilityFindings(): Promise<string[]> {
+  /** Answers the browser's questions with `choice`. Returns their texts, or `beforeunload`, as they appear. */
+  answer(choice: 'accept' | 'dismiss'): string[] {
+    const questions: string[] = [];
+    this.page.removeAllListeners('dialog').on('dialog', (question) => {
+      questions.push(question.message() || question.type());
+      void question[choice]();
+    });
+    return questions;
+  }
+
+  /** Waits until the page has loaded its data. */
+  async loaded(): Promise<void> {
     await this.page
       .getByLabel(/^Loading/)
       .first()
       .waitFor({ state: 'detached' });
+  }
+
+  /** Returns the start of the text of each part of the page that is too narrow for its contents. */
+  cutOff(): Promise<string[]> {
+    return this.page
+      .locator('html, .card, dialog, .scrollable:has(.table)')
+      .evaluateAll((parts) =>
+        parts.filter((part) => part.scrollWidth > part.clientWidth).map((part) => part.textContent.slice(0, 60)),
+      );
+  }
+
+  /** Returns the findings of axe, of any impact, once the page has loaded its data. */
+  async accessibilityFindings(): Promise<string[]> {
+    await this.loaded();
     // The legacy mode saves opening a second page, and differs only for frames.
     const { violations } = await new AxeBuilder({ page: this.page }).setLegacyMode().analyze();
     return violations.flatMap(({ id, nodes }) => nodes.map(({ html }) => `${id}: ${html}`));

@@ -122,3 +122,13 @@ it('reports the steps of a drain once, although a member applies them late', { t
   cluster.kill('n1');
   expect(await lines('n2', /^the drain|left/)).toEqual(expected('n3'));
 });
+
+it('reports a change of replicas by its shards, not by slots', { tags: 'slow' }, async () => {
+  unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ replicas: 2, dry_run: false }, 8_000)));
+  await cluster.untilPlanEnds();
+  await cluster.scheduler.runFor(1_000);
+  expect(await lines('n1', /^plan /)).toEqual([
+    'n1,n2,n3: plan p1 started: changes the replicas of s1',
+    'n1,n2,n3: plan p1 done: replicas of 1 of 1 shards changed',
+  ]);
+});

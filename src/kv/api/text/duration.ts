@@ -21,3 +21,26 @@ export function formatDuration(durationMs: number): string {
 
 /** Like `formatDuration`, but writes one day as `24h`, as is usual for a schedule. */
 export const formatInterval = (durationMs: number): string => formatDuration(durationMs).replace(/^1d$/, '24h');
+
+const TYPED_PART = /(\d+) ?(ms|s|m|h|d) */gy;
+
+/** Like `parseDuration`, but also takes several units, as people write them: `1h30m` or `1h 30m`. */
+export function parseTypedDuration(text: string): number | null {
+  const parts = [...text.trim().matchAll(TYPED_PART)];
+  if (parts.map(([part]) => part).join('') !== text.trim()) return null;
+  return parts.reduce((totalMs, [, count, unit]) => totalMs + Number(count) * UNIT_MS[unit!]!, 0) || null;
+}
+
+/** Below this count, rounding to one unit would be far off: 89 minutes are not `1h`. */
+const MIN_COUNT_FOR_ONE_UNIT = 30;
+
+/** Rounds a duration to one or two units, largest first. Returns no part for less than a second. */
+export function roundedParts(durationMs: number): [count: number, unit: string][] {
+  const [large, next] = Object.entries(UNIT_MS).filter(([unit, ms]) => unit !== 'ms' && durationMs >= ms);
+  if (large === undefined) return [];
+  const [smallUnit, smallMs] = next !== undefined && durationMs < MIN_COUNT_FOR_ONE_UNIT * large[1] ? next : large;
+  const roundedMs = Math.round(durationMs / smallMs) * smallMs;
+  const first: [number, string] = [Math.floor(roundedMs / large[1]), large[0]];
+  const rest = (roundedMs % large[1]) / smallMs;
+  return rest > 0 ? [first, [rest, smallUnit]] : [first];
+}

@@ -1,8 +1,8 @@
 /** Lists the roles and tokens, and lets an admin change them. */
-import { useState } from 'preact/hooks';
+import { useContext, useState } from 'preact/hooks';
 import type { NewTokenView } from '../../client/index.ts';
 import { useQuery } from '../lib/query.ts';
-import { useSession } from '../lib/session.ts';
+import { LoginPromptContext, useSession } from '../lib/session.ts';
 import { Button } from '../ui/controls.tsx';
 import { Page } from '../ui/layout.tsx';
 import { Loaded, Notice } from '../ui/states.tsx';
@@ -12,6 +12,7 @@ import { Tokens } from './tokens.tsx';
 
 export function AccessPage() {
   const { client, auth_enabled } = useSession();
+  const loginPrompt = useContext(LoginPromptContext);
   const [created, setCreated] = useState<readonly NewTokenView[]>([]);
   const query = useQuery(
     async (options) => {
@@ -34,6 +35,8 @@ export function AccessPage() {
           effect once every node has <code>auth.root_token_file</code>.
         </Notice>
       )}
+      {/* A secret keeps the page open after the user's own token has been revoked. */}
+      {created.length > 0 && loginPrompt}
       {created.map((token) => (
         <Secret key={token.id} token={token} onDone={() => setCreated(created.filter((other) => other !== token))} />
       ))}

@@ -5,7 +5,7 @@ import type { RoleView } from '../../client/index.ts';
 import { useSession } from '../lib/session.ts';
 import { Button, Field, Select } from '../ui/controls.tsx';
 import { ConfirmButton } from '../ui/dialog.tsx';
-import { formOf, grantsOf, limitsOf, type RoleForm } from './role-form.ts';
+import { addedAccessToAll, formOf, grantsOf, limitsOf, type RoleForm } from './role-form.ts';
 
 const NEW_GRANT = { prefix: '', access: 'read' } as const;
 const NEW_ROLE = formOf({ name: '', grants: [NEW_GRANT] });
@@ -40,6 +40,13 @@ export function RoleEditor({ role, refresh, children }: RoleEditorProps) {
       throw new Error(
         base ? 'The role has changed meanwhile. Go back and edit it again.' : `The role ${form.name} already exists.`,
       );
+    }
+    const access = addedAccessToAll(form, base && formOf(base));
+    if (
+      access !== null &&
+      !confirm(`A grant has no prefix. Give the role ${form.name} ${access} access to all keys?`)
+    ) {
+      throw new Error('Nothing was saved. Enter a prefix for each grant, or remove the grant.');
     }
     const limits = limitsOf(form);
     await client.admin.putRole(form.name, grantsOf(form), limits && { limits });

@@ -41,3 +41,12 @@ export function limitsOf({ rate, inflightMiB, watches }: RoleForm): Limits | und
   };
   return Object.keys(limits).length === 0 ? undefined : limits;
 }
+
+/** Returns the access to all keys that the form would add to the role, or null. An empty prefix is easily overlooked. */
+export function addedAccessToAll(form: RoleForm, before: RoleForm | undefined): Grant['access'] | null {
+  const toAll = (role: RoleForm | undefined) =>
+    role?.grants.flatMap(({ prefix, access }) => (prefix === '' ? [access] : [])) ?? [];
+  const held = toAll(before);
+  const added = held.includes('readwrite') ? [] : toAll(form).filter((access) => !held.includes(access));
+  return added.includes('readwrite') ? 'readwrite' : (added[0] ?? null);
+}

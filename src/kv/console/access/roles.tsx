@@ -31,7 +31,7 @@ export function Roles({ roles, tokens, refresh }: AccessProps) {
         rows={roles}
         rowKey={({ name }) => name}
         columns={[
-          { title: 'Role', cell: ({ name }) => <b>{name}</b> },
+          { title: 'Role', cell: ({ name }) => <b class="wrapped">{name}</b> },
           { title: 'Grants', cell: (role) => (role.built_in ? BUILT_IN[role.name] : <GrantList role={role} />) },
           { title: 'Limits', cell: limitsText },
           numeric('Tokens', (role) => holdersOf(role).length),
@@ -56,7 +56,7 @@ const GrantList = ({ role: { grants } }: { role: RoleView }) =>
   ) : (
     <ul>
       {grants.map((grant, i) => (
-        <li key={i}>
+        <li key={i} class="wrapped">
           <span class="muted">{grant.access}</span> {grant.prefix ? <code>{prefixText(grant)}</code> : 'all keys'}
         </li>
       ))}

@@ -3,7 +3,8 @@ import { useState } from 'preact/hooks';
 import type { NewTokenView, TokenView } from '../../client/index.ts';
 import { nameText } from '../lib/key-text.ts';
 import { useSession } from '../lib/session.ts';
-import { Field } from '../ui/controls.tsx';
+import { parseTtl } from '../lib/ttl.ts';
+import { Checkbox, Field } from '../ui/controls.tsx';
 import { ConfirmButton } from '../ui/dialog.tsx';
 import { Badge, Time } from '../ui/indicators.tsx';
 import { Card } from '../ui/layout.tsx';
@@ -31,13 +32,16 @@ export function Tokens(props: TokensProps) {
             {
               title: 'Name',
               cell: ({ id, name }) => (
-                <>
+                <span class="wrapped">
                   <b>{nameText(name)}</b> {id === ownId && <Badge state="yours" />}
-                </>
+                </span>
               ),
             },
             { title: 'ID', cell: ({ id }) => <code>{id}</code> },
-            { title: 'Roles', cell: ({ roles }) => roles.join(', ') || <span class="muted">None</span> },
+            {
+              title: 'Roles',
+              cell: ({ roles }) => <span class="wrapped">{roles.join(', ') || <span class="muted">None</span>}</span>,
+            },
             { title: 'Created', cell: ({ created }) => <Time at={created} /> },
             { title: 'Expires', cell: ({ expires }) => (expires ? <Time at={expires} /> : 'Never') },
             { title: 'Actions', cell: (token) => <Revoke {...props} token={token} /> },
@@ -60,7 +64,7 @@ function NewToken({ roles, refresh, onCreated }: TokensProps) {
     });
   async function create() {
     if (form.roles.length === 0) throw new Error('Select at least one role.');
-    onCreated(await client.admin.request('POST /v1/admin/tokens', { ...form, ttl: form.ttl.trim() || undefined }));
+    onCreated(await client.admin.request('POST /v1/admin/tokens', { ...form, ttl: parseTtl(form.ttl) }));
   }
   return (
     <ConfirmButton
@@ -79,18 +83,15 @@ function NewToken({ roles, refresh, onCreated }: TokensProps) {
       >
         {(control) => <input {...control} required maxLength={128} />}
       </Field>
-      <fieldset class="choices">
+      <fieldset>
         <legend>Roles</legend>
         {roles.map(({ name }) => (
-          <label key={name}>
-            <input type="checkbox" checked={form.roles.includes(name)} onChange={() => toggle(name)} />
-            {name}
-          </label>
+          <Checkbox key={name} label={name} checked={form.roles.includes(name)} onChange={() => toggle(name)} />
         ))}
       </fieldset>
       <Field
         label="Expires after"
-        hint="Such as 12h or 90d."
+        hint="Such as 1h30m or 90d."
         value={form.ttl}
         onChange={(ttl) => setForm({ ...form, ttl })}
       >

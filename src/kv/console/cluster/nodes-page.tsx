@@ -1,5 +1,4 @@
 /** The table of nodes, and the details of the selected one. */
-import { useEffect } from 'preact/hooks';
 import type { NodeView } from '../../client/index.ts';
 import type { Params } from '../lib/route.ts';
 import { useCluster, useSession } from '../lib/session.ts';
@@ -23,11 +22,10 @@ export function NodesPage({ params }: { params: Params }) {
   const { nodes, shards, rate_window_s } = useCluster().cluster;
   const stats = useStats();
   const selected = params.node ? nodes.find(({ id }) => id === params.node) : nodes[0];
-  // Below two long tables, the details of the node that the user has just selected would be out of sight.
+  // Below two long tables, the details would be far from the list in which the user has selected the node.
   const isOnTop = params.node !== undefined && nodes.length > MAX_SHORT_ROWS;
-  useEffect(() => void (params.node && isOnTop && scrollTo(0, 0)), [params.node, isOnTop]);
   const detail = selected ? (
-    <NodeDetail node={selected} />
+    <NodeDetail node={selected} isChosen={params.node !== undefined} />
   ) : (
     <Notice tone="info">{params.node} is not in this cluster.</Notice>
   );
@@ -62,7 +60,7 @@ export function NodesPage({ params }: { params: Params }) {
   );
 }
 
-function NodeDetail({ node }: { node: NodeView }) {
+function NodeDetail({ node, isChosen }: { node: NodeView; isChosen: boolean }) {
   const { shards, controller } = useCluster().cluster;
   const hosted = shardsOn(node.id, shards);
   const membership = controller.members.includes(node.id) ? 'member' : 'not a member';
@@ -79,7 +77,7 @@ function NodeDetail({ node }: { node: NodeView }) {
         .join(', ') || 'none',
   };
   return (
-    <Card title={`Node ${node.id}`} actions={<Badge state={node.state} />}>
+    <Card title={`Node ${node.id}`} reveal={isChosen} actions={<Badge state={node.state} />}>
       <Facts facts={facts} />
       {hosted.length === 0 ? <Empty icon="shards" title="No replicas on this node" /> : <ShardTable shards={hosted} />}
     </Card>

@@ -4,10 +4,11 @@ import { slotOfKey } from '../../../shardctrl/model/slots.ts';
 import { byteText, countText } from '../lib/format.ts';
 import { parseKey } from '../lib/key-text.ts';
 import { useSession } from '../lib/session.ts';
+import { Checkbox } from '../ui/controls.tsx';
 import { ConfirmButton } from '../ui/dialog.tsx';
 import { ShardName } from '../ui/indicators.tsx';
 import { Card, Facts } from '../ui/layout.tsx';
-import { Empty, Loaded } from '../ui/states.tsx';
+import { Empty, Loaded, Notice, UpdateFailure } from '../ui/states.tsx';
 import { Expiry } from './expiry.tsx';
 import { allows } from './grants.ts';
 import { KeyEditor } from './key-editor.tsx';
@@ -48,16 +49,21 @@ export function KeyDetail({ name, onSaved, onDeleted }: KeyDetailProps) {
     </>
   );
   return (
-    <Card title={name} actions={allows(grants, 'readwrite', parseKey(name)) ? actions : <small>Read-only</small>}>
-      <Loaded query={query} what="the key">
-        {(stored) =>
-          editing ? (
-            <KeyEditor name={name} current={stored} onSaved={saved} onCancel={stopEditing} />
-          ) : (
-            <Contents name={name} stored={stored} />
-          )
-        }
-      </Loaded>
+    <Card
+      title={name}
+      reveal
+      actions={allows(grants, 'readwrite', parseKey(name)) ? actions : <small>Read-only</small>}
+    >
+      {editing ? (
+        <>
+          <UpdateFailure error={query.error} what="the key" />
+          <KeyEditor name={name} current={query.data} onSaved={saved} onCancel={stopEditing} />
+        </>
+      ) : (
+        <Loaded query={query} what="the key">
+          {(stored) => <Contents name={name} stored={stored} />}
+        </Loaded>
+      )}
     </Card>
   );
 }
@@ -91,20 +97,34 @@ function Contents({ name, stored }: { name: string; stored: StoredKey | null }) 
 function DeleteKey({ name, revision, onDeleted }: Omit<KeyDetailProps, 'onSaved'> & { revision: string }) {
   const { client } = useSession();
   const [seen, setSeen] = useState(revision);
+  // A key that is written all the time is never still at the revision that the user has seen.
+  const [atAnyRevision, setAtAnyRevision] = useState(false);
+  const hasChanged = revision !== seen;
+  const open = () => {
+    setSeen(revision);
+    setAtAnyRevision(false);
+  };
   return (
     <ConfirmButton
       variant="danger"
       label="Delete"
       title="Delete this key?"
       action="Delete key"
-      isObsolete={revision !== seen}
-      whenObsolete="The key has changed or is gone. Go back to see its current state."
-      onOpen={() => setSeen(revision)}
-      onConfirm={() => client.delete(parseKey(name), { ifMatch: seen }).then(onDeleted)}
+      blocked={hasChanged && !atAnyRevision}
+      whenObsolete="The key is gone, or your token may no longer delete it."
+      onOpen={open}
+      onConfirm={() => client.delete(parseKey(name), atAnyRevision ? {} : { ifMatch: seen }).then(onDeleted)}
     >
       <p>
-        <code>{name}</code> will be deleted if it is still at revision {seen}. This cannot be undone.
+        <code>{name}</code> will be deleted{!atAnyRevision && ` if it is still at revision ${seen}`}. This cannot be
+        undone.
       </p>
+      {hasChanged && (
+        <Notice tone="warning">
+          <p>The key has changed since you opened this dialog. Its writer may create it again.</p>
+          <Checkbox label="Delete it, whatever its value" checked={atAnyRevision} onChange={setAtAnyRevision} />
+        </Notice>
+      )}
     </ConfirmButton>
   );
 }

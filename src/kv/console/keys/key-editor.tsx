@@ -1,76 +1,73 @@
-/** Creates or edits a key. Every write is conditional, so it cannot overwrite a change that the user has not seen. */
-import { useMemo, useState } from 'preact/hooks';
-import { leaseTtlMs } from '../../api/data/leases.ts';
+/** Creates or edits a key. Unless the user says so, it never overwrites a value that the user has not seen. */
+import { useEffect, useMemo, useState } from 'preact/hooks';
 import { collectionTypeOf } from '../../api/format/collection-codec.ts';
-import { formatDuration, parseDuration } from '../../api/text/duration.ts';
 import { hasCode } from '../../client/errors.ts';
 import type { PutOptions } from '../../client/index.ts';
 import { parseKey } from '../lib/key-text.ts';
 import { useSession } from '../lib/session.ts';
-import { Button, Field, focus } from '../ui/controls.tsx';
+import { parseTtl } from '../lib/ttl.ts';
+import { Field, focus } from '../ui/controls.tsx';
 import { Notice } from '../ui/states.tsx';
 import { useWrite, WriteForm } from '../ui/write-form.tsx';
 import { CollectionTable } from './collection-table.tsx';
-import { Expiry } from './expiry.tsx';
+import { EditConflict } from './edit-conflict.tsx';
+import { ExpiryChange } from './expiry.tsx';
+import { formerTtl, remainingTtl, requestedTtl } from './expiry-edit.ts';
 import type { StoredKey } from './live-key.ts';
 import { ValueField } from './value-field.tsx';
 import { collectionOf, fromDraft, jsonError, toDraft } from './value-formats.ts';
-import { ValueView } from './value-view.tsx';
 
 interface KeyEditorProps {
   /** For a new key, the suggested start of its name. */
   name: string;
-  /** The latest known state of the key, or null if it does not exist. */
-  current: StoredKey | null;
+  /** The latest known state of the key. Null if it does not exist, and undefined once the token cannot read it. */
+  current: StoredKey | null | undefined;
   onSaved(name: string): void;
   onCancel(): void;
 }
 
-function remainingTtl(stored: StoredKey | null): string {
-  if (!stored?.expiresAtMs) return '';
-  return formatDuration(Math.max(1, Math.ceil((stored.expiresAtMs - Date.now()) / 1_000)) * 1_000);
-}
-
-/** Returns undefined for an empty field. */
-function parseTtl(text: string): string | undefined {
-  if (text.trim() === '') return undefined;
-  const ttlMs = parseDuration(text.trim());
-  if (ttlMs === null) throw new Error('The TTL must be a whole number with a unit (ms, s, m, h or d), above zero.');
-  return text.trim();
-}
-
-const unchangedSince = (base: StoredKey | null): PutOptions =>
-  base ? { ifMatch: base.revision } : { ifNoneMatch: '*' };
-
 export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorProps) {
   const { client } = useSession();
-  const [isNew] = useState(current === null);
-  const [base, setBase] = useState(current);
+  const [original] = useState(current ?? null);
+  const isNew = original === null;
+  // The state that the user has seen, and agrees to replace.
+  const [base, setBase] = useState(original);
+  const [overwrites, setOverwrites] = useState(false);
   const [name, setName] = useState(initial.name);
-  const [original] = useState(() => toDraft(current?.value ?? Buffer.alloc(0), 'Text'));
   // An edit of a collection's text would have to correct the lengths in it.
-  const [collection] = useState(() => current && collectionOf(current.value, current.contentType));
-  const [draft, setDraft] = useState(original);
-  const [originalType] = useState(current?.contentType ?? 'text/plain; charset=utf-8');
+  const [collection] = useState(() => original && collectionOf(original.value, original.contentType));
+  const originalValue = original?.value ?? Buffer.alloc(0);
+  const [draft, setDraft] = useState(() => toDraft(originalValue, 'Text'));
+  const originalDraft = useMemo(() => toDraft(originalValue, draft.encoding), [draft.encoding]);
+  const originalType = original?.contentType ?? 'text/plain; charset=utf-8';
   const [contentType, setContentType] = useState(originalType);
-  const baseTtl = useMemo(() => remainingTtl(base), [base]);
-  // Until the user types a TTL, the key keeps its expiry.
+  const baseTtl = useMemo(() => remainingTtl(base, Date.now()), [base]);
+  // Undefined while the key is to keep its expiry.
   const [ttl, setTtl] = useState<string>();
-  const keepsExpiry = ttl === undefined || (base?.lease !== undefined && ttl.trim() === '');
-  const ttlText = ttl ?? baseTtl;
-  const write = useWrite(
-    draft.text !== original.text || name !== initial.name || contentType !== originalType || ttlText !== baseTtl,
-  );
-  const conflict = !write.pending && current?.revision !== base?.revision;
-  // A key that is gone has no expiry to keep. Without a TTL of its own, it would return as a permanent key.
-  const formerTtl = base?.lease === undefined ? baseTtl : formatDuration(leaseTtlMs(base.lease));
+  const hasOwnValue = draft.text !== originalDraft.text || draft.encoding !== originalDraft.encoding;
+  const hasOwnContents = hasOwnValue || contentType !== originalType;
+  const changed = hasOwnContents || name !== initial.name || (ttl ?? baseTtl) !== baseTtl;
+  const write = useWrite(changed);
+  const readable = current !== undefined;
+  const onlyExpiry = Boolean(base && current) && !hasOwnContents && ttl !== undefined;
+  const isOutdated = readable && !write.pending && current?.revision !== base?.revision;
+  const ignoresChanges = Boolean(current) && (onlyExpiry || overwrites);
+  const ttlToRestore = ttl === undefined ? formerTtl(base, baseTtl) : '';
+  const hasNothingToShow = !readable && !changed && !write.pending;
+  useEffect(() => void (hasNothingToShow && onCancel()), [hasNothingToShow]);
 
   function keepMine() {
-    if (current === null && keepsExpiry) setTtl(formerTtl);
-    setBase(current);
+    if (current === null && ttlToRestore !== '') setTtl(ttlToRestore);
+    setBase(current ?? null);
+    setOverwrites(false);
   }
 
-  async function save() {
+  async function saveExpiry() {
+    const touched = await client.touch(parseKey(name), parseTtl(ttl!) ?? 'none');
+    if (touched === null) throw new Error('Nothing was saved: the key is gone.');
+  }
+
+  async function saveContents() {
     const invalid = draft.encoding === 'Text' && /[/+]json\s*(;|$)/i.test(contentType) && jsonError(draft.text);
     if (invalid) throw new Error(`The value is not valid JSON: ${invalid}`);
     const value = fromDraft(draft);
@@ -78,9 +75,11 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
     if (type !== null && !collectionOf(value, contentType.trim())?.rows.length) {
       throw new Error(`The value is not a valid ${type}. Write it with a Redis client, or use another content type.`);
     }
-    const expiry = keepsExpiry ? 'keep' : parseTtl(ttlText);
+    const expiry = ttl === undefined ? 'keep' : parseTtl(ttl);
+    const unchanged: PutOptions = base ? { ifMatch: base.revision } : { ifNoneMatch: '*' };
+    const condition = ignoresChanges ? { ifMatch: '*' } : unchanged;
     try {
-      await client.put(parseKey(name), value, { contentType, ttl: expiry, ...unchangedSince(base) });
+      await client.put(parseKey(name), value, { contentType, ttl: expiry, ...condition });
     } catch (failure) {
       if (!hasCode(failure, 'precondition_failed')) throw failure;
       throw new Error(`Nothing was saved: the key ${base ? 'has changed' : 'already exists'}.`);
@@ -92,8 +91,8 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
       write={write}
       action="Save"
       cancel="Discard"
-      blocked={conflict}
-      onSubmit={save}
+      blocked={!readable || (isOutdated && !ignoresChanges)}
+      onSubmit={onlyExpiry ? saveExpiry : saveContents}
       onDone={() => onSaved(name)}
       onCancel={onCancel}
     >
@@ -102,19 +101,24 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
           {(control) => <input {...control} ref={focus} class="mono" required />}
         </Field>
       )}
-      {collection ? (
+      {!readable && <Notice tone="warning">Your token cannot read this key. Only your own changes are shown.</Notice>}
+      {collection && readable && (
         <>
           <CollectionTable collection={collection} />
           <small>Use a Redis client to change the contents of a {collection.type}.</small>
         </>
-      ) : (
-        <ValueField draft={draft} focused={!isNew} onChange={setDraft} />
       )}
+      {!collection && (readable || hasOwnValue) && <ValueField draft={draft} focused={!isNew} onChange={setDraft} />}
       <div class="fields">
         <Field label="Content type" value={contentType} onChange={setContentType}>
           {(control) => <input {...control} required readOnly={collection !== null} />}
         </Field>
-        <Field label="TTL" hint="Such as 90s, 15m or 7d." value={ttlText} onChange={setTtl}>
+        <Field
+          label="TTL"
+          hint="Such as 90s, 1h30m or 7d."
+          value={ttl ?? baseTtl}
+          onChange={(text) => setTtl(requestedTtl(text, base))}
+        >
           {(control) => (
             <input
               {...control}
@@ -124,30 +128,17 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
           )}
         </Field>
       </div>
-      {conflict && (
-        <>
-          <Notice tone="warning">
-            <div class="row spread">
-              <p class="grow">
-                {current
-                  ? 'This key changed while you were editing. Its new value is below.'
-                  : 'This key was deleted or expired while you were editing.'}
-                {!current &&
-                  keepsExpiry &&
-                  formerTtl &&
-                  ` Your version gets a TTL of ${formerTtl}, which you can change.`}
-                {current && keepsExpiry && (
-                  <>
-                    {' '}
-                    Your version takes over its expiry: <Expiry stored={current} />.
-                  </>
-                )}
-              </p>
-              <Button onClick={keepMine}>Keep my version</Button>
-            </div>
-          </Notice>
-          {current && <ValueView name={name} stored={current} />}
-        </>
+      {readable && <ExpiryChange current={current} ttl={ttl ?? (current ? undefined : ttlToRestore)} />}
+      {isOutdated && (
+        <EditConflict
+          name={name}
+          current={current}
+          formerTtl={ttlToRestore}
+          onlyExpiry={onlyExpiry}
+          overwrites={overwrites}
+          onOverwrites={setOverwrites}
+          onKeepMine={keepMine}
+        />
       )}
     </WriteForm>
   );

@@ -1,11 +1,11 @@
 /** The keys and folders under a prefix. */
 
 import { collectionTypeOf } from '../../api/format/collection-codec.ts';
-import { durationText } from '../lib/format.ts';
 import { keyText, parseKey } from '../lib/key-text.ts';
 import { useQuery } from '../lib/query.ts';
 import { href, type Params } from '../lib/route.ts';
 import { useSession } from '../lib/session.ts';
+import { ttlText } from '../lib/ttl.ts';
 import { Icon } from '../ui/icon.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
 import { allows, grantedPrefixes } from './grants.ts';
@@ -73,7 +73,7 @@ function Row({ entry: { path, item }, folder, params }: { entry: Entry; folder: 
         ) : item.lease !== undefined ? (
           <small>Lease</small>
         ) : (
-          item.expiresInMs !== null && <small>TTL {durationText(item.expiresInMs)}</small>
+          item.expiresInMs !== null && <small>TTL {ttlText(item.expiresInMs)}</small>
         )}
       </a>
     </li>

@@ -54,7 +54,7 @@ function Selection({ params, onWritten }: { params: Params; onWritten(): void })
   if (key) return <KeyDetail key={key} name={key} onSaved={onWritten} onDeleted={deleted} />;
   if (params.new) {
     return (
-      <Card title="New key">
+      <Card title="New key" reveal>
         <KeyEditor name={prefix} current={null} onSaved={created} onCancel={deselect} />
       </Card>
     );

@@ -1,26 +1,27 @@
 /** Keeps the value of one key current. */
-import { useEffect } from 'preact/hooks';
+import { useContext, useEffect } from 'preact/hooks';
 import type { GetResult } from '../../client/index.ts';
 import { useVisible } from '../lib/hooks.ts';
 import { parseKey } from '../lib/key-text.ts';
 import { type Query, useQuery } from '../lib/query.ts';
-import { useSession } from '../lib/session.ts';
+import { LoginPromptContext, useSession } from '../lib/session.ts';
 
 export interface StoredKey extends GetResult {
   /** By the browser's clock. Null if the key does not expire. */
   readonly expiresAtMs: number | null;
 }
 
-/** Reads the key whenever a watch reports a change. The data is null if the key does not exist. */
+/** Reads the key whenever a watch reports a change. The data is null if the key does not exist, and undefined if the token cannot read it. */
 export function useLiveKey(name: string): Query<StoredKey | null> {
-  const { client } = useSession();
+  const { client, grants } = useSession();
+  const loggedOut = useContext(LoginPromptContext) !== null;
   const visible = useVisible();
   const query = useQuery(
     async (options) => {
       const found = await client.get(parseKey(name), options);
       return found && { ...found, expiresAtMs: found.expiresInMs === null ? null : Date.now() + found.expiresInMs };
     },
-    { everyMs: 15_000, input: name },
+    { everyMs: 15_000, input: JSON.stringify([name, grants]) },
   );
   const { refresh } = query;
   const readable = query.error === undefined;
@@ -34,5 +35,5 @@ export function useLiveKey(name: string): Query<StoredKey | null> {
     follow().catch(() => {});
     return () => stop.abort();
   }, [client, name, visible, readable, refresh]);
-  return query;
+  return loggedOut ? { refresh } : query;
 }

@@ -1,4 +1,5 @@
 /** Formats numbers and times for display. An unknown value shows as a dash. */
+import { roundedParts } from '../../api/text/duration.ts';
 import { listText } from '../../api/text/list.ts';
 
 type Quantity = number | null | undefined;
@@ -39,24 +40,12 @@ export const durationText = scaled([
 
 export const plural = (count: number, noun: string): string => `${countText(count)} ${noun}${count === 1 ? '' : 's'}`;
 
-const PERIODS: Units = [
-  [864e5, 'd'],
-  [36e5, 'h'],
-  [6e4, 'm'],
-  [1e3, 's'],
-];
-/** Below this count, rounding to one unit would be far off: 89 minutes are not `1h`. */
-const MIN_COUNT_FOR_ONE_UNIT = 30;
-
 /** Formats an offset from now as `45m ago` or `in 1h 30m`. */
 export function relativeText(offsetMs: number): string {
-  const distanceMs = Math.abs(offsetMs);
-  const [large, next] = PERIODS.filter(([ms]) => distanceMs >= ms);
-  if (large === undefined) return 'now';
-  const small = next !== undefined && distanceMs < MIN_COUNT_FOR_ONE_UNIT * large[0] ? next : large;
-  const roundedMs = Math.round(distanceMs / small[0]) * small[0];
-  const rest = (roundedMs % large[0]) / small[0];
-  const text = `${countText(Math.floor(roundedMs / large[0]))}${large[1]}${rest > 0 ? ` ${rest}${small[1]}` : ''}`;
+  const text = roundedParts(Math.abs(offsetMs))
+    .map(([count, unit]) => countText(count) + unit)
+    .join(' ');
+  if (text === '') return 'now';
   return offsetMs > 0 ? `in ${text}` : `${text} ago`;
 }
 

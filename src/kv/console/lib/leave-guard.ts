@@ -33,7 +33,7 @@ const isGuarded = (): boolean => questions.size > 0;
 export const useGuarded = (): boolean => useBrowserState(window, 'guardchange', isGuarded);
 
 /** Returns true if nothing is guarded, or if the user agrees to leave. */
-export const confirmLeaving = (): boolean => [...questions.values()].every((question) => confirm(question));
+export const confirmLeaving = (): boolean => [...new Set(questions.values())].every((question) => confirm(question));
 
 addEventListener('beforeunload', (event) => {
   if (isGuarded()) event.preventDefault();

@@ -1,11 +1,12 @@
 /** Loads data for a component and keeps it current. */
 import { useCallback, useContext, useEffect, useRef, useState } from 'preact/hooks';
+import { hasCode } from '../../client/errors.ts';
 import { useVisible } from './hooks.ts';
 import { Poller } from './poller.ts';
 import { LoginPromptContext } from './session.ts';
 
 export interface Query<T> {
-  /** The last result, which a failure does not discard. Undefined until there is one. */
+  /** The last result. It outlasts a failure, unless the token may no longer read it. Undefined if there is none. */
   readonly data?: T;
   /** Set if the last request failed. */
   readonly error?: Error;
@@ -34,7 +35,8 @@ export function useQuery<T>(
         const data = await load({ signal });
         if (!signal.aborted) setResult({ data });
       } catch (error) {
-        if (!signal.aborted) setResult((last) => ({ ...last, error: error as Error }));
+        const isDenied = hasCode(error, 'permission_denied');
+        if (!signal.aborted) setResult((last) => ({ ...(!isDenied && last), error: error as Error }));
       }
     }, everyMs);
     poller.current = started;

@@ -6,6 +6,7 @@ import { nameText, parseKey } from '../lib/key-text.ts';
 import { useQuery } from '../lib/query.ts';
 import { href } from '../lib/route.ts';
 import { useSession } from '../lib/session.ts';
+import { ttlText } from '../lib/ttl.ts';
 import { Card, Facts } from '../ui/layout.tsx';
 import { Loaded, Notice } from '../ui/states.tsx';
 
@@ -35,7 +36,7 @@ export function LockDetail({ name, onlyIfTaken, onFree }: LockDetailProps) {
   }, [free]);
   if (onlyIfTaken && !query.data && !query.error) return null;
   return (
-    <Card title={name} actions={query.data && <a href={href('keys', { key: name })}>Open its key</a>}>
+    <Card title={name} reveal actions={query.data && <a href={href('keys', { key: name })}>Open its key</a>}>
       <Loaded query={query} what="the lock">
         {(lock) => {
           if (lock === null) return <Notice tone="good">Nobody holds a lock with this name.</Notice>;
@@ -53,7 +54,7 @@ export function LockDetail({ name, onlyIfTaken, onFree }: LockDetailProps) {
             'Held for at least': <HeldFor key={String(token)} seenAtMs={seenAtMs} />,
             Waiters: countText(waiters),
             'Fencing token': String(token),
-            'Lease TTL': lease && durationText(leaseTtlMs(lease)),
+            'Lease TTL': lease && ttlText(leaseTtlMs(lease)),
             Lease: lease && <code>{lease}</code>,
           };
           return <Facts facts={facts} />;

@@ -15,7 +15,8 @@ import { UndoCommand } from './undo.tsx';
 
 const TABS = ['Moves', 'Target', 'Receipts'] as const;
 
-export function PlanCard(props: PlanControlProps) {
+/** `isChosen` is set if the user has selected the plan. */
+export function PlanCard({ isChosen, ...props }: PlanControlProps & { isChosen: boolean }) {
   const { plan } = props;
   const { admin } = useSession();
   const action = useAction();
@@ -23,6 +24,7 @@ export function PlanCard(props: PlanControlProps) {
   return (
     <Card
       title={`Plan ${plan.id}`}
+      reveal={isChosen}
       subtitle={<PlanStarted plan={plan} />}
       actions={
         <>
@@ -51,7 +53,7 @@ export function PlanCard(props: PlanControlProps) {
       )}
       {tab === 'Target' && (
         <>
-          {(plan.state === 'cancelled' || plan.state === 'failed') && (
+          {(plan.state === 'cancelled' || plan.state === 'failed') && plan.moves.length > 0 && (
             <p class="muted">The plan did not reach its target. This is where it left the slots.</p>
           )}
           <Outcome plan={plan} />

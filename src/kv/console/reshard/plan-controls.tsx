@@ -44,8 +44,10 @@ export function PlanControls(props: PlanControlProps & { action: ReturnType<type
             onConfirm={act('cancel')}
           >
             <p>
-              Slots that have moved stay with their new owner, and the others are rolled back. No data is lost. You can
-              undo the plan afterwards.
+              {plan.moves.length > 0 &&
+                'Slots that have moved stay with their new owner, and the others are rolled back. '}
+              {plan.replica_changes && 'Changes of replicas that have begun go on, and no others start. '}
+              No data is lost. You can undo the plan afterwards.
             </p>
           </ConfirmButton>
         </>

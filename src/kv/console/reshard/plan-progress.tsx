@@ -1,11 +1,11 @@
 /** How far a plan has come, and what clients have noticed of it. */
 import type { LatencyView, PlanView } from '../../client/index.ts';
-import { byteText, countText, durationText, plural, sum } from '../lib/format.ts';
+import { byteText, countText, durationText, plural } from '../lib/format.ts';
 import { useCluster } from '../lib/session.ts';
 import { Bar, Time } from '../ui/indicators.tsx';
 import { Facts } from '../ui/layout.tsx';
 import { Cleanup } from './cleanup.tsx';
-import { movedSlots, type Owners } from './slot-layout.ts';
+import { progressOf } from './plan-texts.ts';
 
 export const PlanStarted = ({ plan }: { plan: PlanView }) => (
   <>
@@ -13,17 +13,6 @@ export const PlanStarted = ({ plan }: { plan: PlanView }) => (
     {plan.cause && `: ${plan.cause}`}
   </>
 );
-
-/** Counts slots or, if the plan moves none, changes of replicas. */
-function progressOf({ moves, replica_changes: changes = [] }: PlanView, owners: Owners) {
-  if (moves.length === 0) {
-    const done = changes.filter(({ phase }) => phase === 'done').length;
-    return { done, total: changes.length, noun: 'shard', verb: 'changed', label: 'Shards changed' };
-  }
-  const done = sum(moves.map((move) => movedSlots(move, owners))) ?? 0;
-  const total = sum(moves.map((move) => move.slot_count)) ?? 0;
-  return { done, total, noun: 'slot', verb: 'moved', label: 'Slots moved' };
-}
 
 const timeLeftText = ({ eta_ms_min: minMs, eta_ms_max: maxMs }: PlanView): string =>
   minMs === undefined ? 'Not known yet' : `${durationText(minMs)} to ${durationText(maxMs)}`;
@@ -35,16 +24,20 @@ const latencyLimitText = ({ fast, max_latency_ms: limitMs }: PlanView): string =
   fast ? 'None' : limitMs === undefined ? 'As set on the nodes' : `p99 of ${durationText(limitMs)}`;
 
 export function PlanProgress({ plan }: { plan: PlanView }) {
-  const { done, total, noun, verb, label } = progressOf(plan, useCluster().cluster.shards);
-  if (total === 0) return null;
+  const progress = progressOf(plan, useCluster().cluster.shards);
+  if (progress.length === 0) return null;
   const { client_latency: latency } = plan;
   return (
     <>
       <div class="field">
-        <span>
-          <b>{countText(done)}</b> of {plural(total, noun)} {verb}
-        </span>
-        <Bar label={label} share={done / total} tone={plan.state === 'done' ? 'good' : 'info'} />
+        {progress.map(({ label, done, total, text }) => (
+          <div key={label} class="field">
+            <span>
+              <b>{countText(done)}</b> {text}
+            </span>
+            <Bar label={label} share={done / total} tone={plan.state === 'done' ? 'good' : 'info'} />
+          </div>
+        ))}
         {plan.moves.length > 0 && <Cleanup plan={plan} />}
       </div>
       <Facts

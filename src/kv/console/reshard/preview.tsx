@@ -1,5 +1,6 @@
 /** The result of a dry run, and the button that starts exactly that plan. */
 import { useEffect, useState } from 'preact/hooks';
+import { changesNothing, isAlreadyReached } from '../../api/admin/plan-effects.ts';
 import { hasCode } from '../../client/errors.ts';
 import type { PlanOptions, PlanView } from '../../client/index.ts';
 import { byteText, countText, durationText, sum } from '../lib/format.ts';
@@ -10,6 +11,7 @@ import { ConfirmButton } from '../ui/dialog.tsx';
 import { Facts } from '../ui/layout.tsx';
 import { ErrorNotice, Notice } from '../ui/states.tsx';
 import { Outcome, PlanWarnings, ReplicaChanges } from './plan-tables.tsx';
+import { effectsText } from './plan-texts.ts';
 import { startsFrom } from './slot-layout.ts';
 
 export interface PlanRequest {
@@ -61,11 +63,16 @@ export function PreviewSummary({ preview: { request, plan }, isBusy, onPreview, 
       </>
     );
   }
-  const { moves, predicted, replica_changes, retired_shards } = plan;
-  const changesWeights = plan.balance?.some(({ weight, weight_before = weight }) => weight !== weight_before);
-  if (moves.length === 0 && !replica_changes && !retired_shards?.length && !changesWeights) {
-    return <Notice tone="good">The cluster already has this layout.</Notice>;
+  if (isAlreadyReached(plan)) return <Notice tone="good">The cluster already has this layout.</Notice>;
+  if (changesNothing(plan)) {
+    return (
+      <>
+        <PlanWarnings plan={plan} />
+        <p>This plan would change nothing.</p>
+      </>
+    );
   }
+  const { moves, predicted } = plan;
   async function start() {
     try {
       await request.send({ ifLayout: plan.layout });
@@ -76,14 +83,17 @@ export function PreviewSummary({ preview: { request, plan }, isBusy, onPreview, 
     onStarted();
   }
   const total = (field: 'slot_count' | 'keys' | 'bytes') => sum(moves.map((move) => move[field]));
-  const facts = {
+  const amounts = {
     'Slots to move': countText(total('slot_count')),
     Keys: countText(total('keys')),
     Data: byteText(total('bytes')),
     'Data to copy': byteText(sum(moves.map(({ method, bytes }) => (method === 'split' ? 0 : bytes)))),
+    'Typical pause': durationText(predicted?.pause_ms),
+  };
+  const facts = {
+    ...(moves.length > 0 && amounts),
     'Estimated time': <span title={predicted?.from}>{durationText(predicted?.time_ms)}</span>,
     'Possible range': `${durationText(predicted?.time_ms_min)} to ${durationText(predicted?.time_ms_max)}`,
-    'Typical pause': durationText(predicted?.pause_ms),
   };
   return (
     <>
@@ -98,10 +108,8 @@ export function PreviewSummary({ preview: { request, plan }, isBusy, onPreview, 
           whenObsolete="The preview is outdated, so this plan can no longer be started."
           onConfirm={start}
         >
-          <p>
-            {facts['Slots to move']} slots will change owner while clients keep reading and writing. You can pause or
-            cancel the plan at any time.
-          </p>
+          <p>{effectsText(plan)} Clients keep reading and writing, and you can pause or cancel the plan.</p>
+          <PlanWarnings plan={plan} />
         </ConfirmButton>
       </div>
       <PlanWarnings plan={plan} />

@@ -64,7 +64,13 @@ export function ReshardPage({ params }: { params: Params }) {
               {params.plan && params.plan !== plan.id ? (
                 <EarlierPlan key={params.plan} id={params.plan} onUndo={onUndo} />
               ) : (
-                <PlanCard key={plan.id} plan={plan} onChanged={onChanged} onUndo={onUndo} />
+                <PlanCard
+                  key={plan.id}
+                  plan={plan}
+                  isChosen={params.plan === plan.id}
+                  onChanged={onChanged}
+                  onUndo={onUndo}
+                />
               )}
               <History plans={plan.history ?? []} />
             </>
@@ -85,12 +91,10 @@ const NoPlans = () => (
 
 function EarlierPlan({ id, onUndo }: { id: string } & Pick<PlanControlProps, 'onUndo'>) {
   const { client } = useSession();
-  const query = useQuery((options) => client.admin.request('GET /v1/admin/reshard/{id}', { id }, options), {
-    everyMs: null,
-  });
+  const query = useQuery((options) => client.admin.request('GET /v1/admin/reshard/{id}', { id }, options));
   return (
     <Loaded query={query} what="the plan">
-      {(plan) => <PlanCard plan={plan} onChanged={query.refresh} onUndo={onUndo} />}
+      {(plan) => <PlanCard plan={plan} isChosen onChanged={query.refresh} onUndo={onUndo} />}
     </Loaded>
   );
 }

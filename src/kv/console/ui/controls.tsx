@@ -47,6 +47,13 @@ export function Field({ label, hint, value, onChange, children }: FieldProps) {
   );
 }
 
+export const Checkbox = (props: { label: string; checked: boolean; onChange(checked: boolean): void }) => (
+  <label class="checkbox">
+    <input type="checkbox" checked={props.checked} onChange={(event) => props.onChange(event.currentTarget.checked)} />
+    {props.label}
+  </label>
+);
+
 interface ChoiceProps<T> {
   label: string;
   options: readonly T[];

@@ -6,7 +6,6 @@
  */
 import { type ComponentChildren, createContext } from 'preact';
 import { useContext, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { confirmLeaving } from '../lib/leave-guard.ts';
 import { Button } from './controls.tsx';
 import { Notice } from './states.tsx';
 import { useWrite, WriteForm } from './write-form.tsx';
@@ -19,6 +18,8 @@ interface ConfirmProps {
   action: string;
   variant?: 'primary' | 'danger';
   disabled?: boolean;
+  /** Prevents confirming, while the fields stay usable. */
+  blocked?: boolean;
   /** Makes an open dialog obsolete. So does the removal of the button, or a change of `title` or `action`. */
   isObsolete?: boolean;
   /** What an obsolete dialog says. */
@@ -86,7 +87,7 @@ export function ConfirmButton(props: ConfirmProps) {
 }
 
 function Dialog(props: ConfirmProps & { onClose(): void }) {
-  const { title, action, variant, changed = false, onConfirm, onClose, children } = props;
+  const { title, action, variant, blocked = false, changed = false, onConfirm, onClose, children } = props;
   const { isObsolete = false, whenObsolete = 'This action is no longer available.' } = props;
   const dialog = useRef<HTMLDialogElement>(null);
   const write = useWrite(changed);
@@ -98,7 +99,7 @@ function Dialog(props: ConfirmProps & { onClose(): void }) {
   };
   const onEscape = (event: Event) => {
     event.preventDefault();
-    if (!write.pending && confirmLeaving()) close();
+    if (!write.pending && write.confirmDiscarding()) close();
   };
   useLayoutEffect(show, []);
   return (
@@ -109,7 +110,7 @@ function Dialog(props: ConfirmProps & { onClose(): void }) {
         action={action}
         cancel="Back"
         danger={variant === 'danger'}
-        blocked={isObsolete}
+        blocked={blocked || isObsolete}
         onSubmit={onConfirm}
         onDone={close}
         onCancel={close}

@@ -1,6 +1,6 @@
 /** The building blocks of a page. */
 import type { ComponentChildren } from 'preact';
-import { useEffect } from 'preact/hooks';
+import { useEffect, useRef } from 'preact/hooks';
 
 interface SectionProps {
   title: string;
@@ -33,14 +33,26 @@ export function Page({ title, children, ...header }: SectionProps) {
   );
 }
 
-export const Card = ({ title, children, ...header }: SectionProps) => (
-  <section class="card" aria-label={title}>
-    <Header {...header}>
-      <h2>{title}</h2>
-    </Header>
-    {children}
-  </section>
-);
+/** A card whose top is further down than this share of the window shows little more than its title. */
+const LOWEST_VISIBLE_TOP = 0.75;
+
+/** With `reveal`, the card scrolls into view when it appears or gets another title. Set it on what the user has selected. */
+export function Card({ title, reveal = false, children, ...header }: SectionProps & { reveal?: boolean }) {
+  const card = useRef<HTMLElement>(null);
+  useEffect(() => {
+    if (!reveal || card.current === null) return;
+    const { top } = card.current.getBoundingClientRect();
+    if (top < 0 || top > LOWEST_VISIBLE_TOP * innerHeight) card.current.scrollIntoView();
+  }, [reveal, title]);
+  return (
+    <section ref={card} class="card" aria-label={title}>
+      <Header {...header}>
+        <h2>{title}</h2>
+      </Header>
+      {children}
+    </section>
+  );
+}
 
 /** Labelled values side by side. Those that are undefined or false are left out. */
 export const Facts = ({ facts }: { facts: Record<string, ComponentChildren> }) => (

@@ -24,6 +24,13 @@ export const Empty = ({ icon, title, children }: { icon: IconName; title: string
   </div>
 );
 
+export const UpdateFailure = ({ error, what }: { error: Error | undefined; what: string }) =>
+  error && (
+    <Notice tone="warning">
+      Cannot update {what}. {sentence(error.message)}
+    </Notice>
+  );
+
 interface LoadedProps<T> {
   query: Query<T>;
   /** Completes "Cannot load". */
@@ -36,11 +43,7 @@ export function Loaded<T>({ query: { data, error, refresh }, what, children }: L
   if (data !== undefined) {
     return (
       <>
-        {error && (
-          <Notice tone="warning">
-            Cannot update {what}. {sentence(error.message)}
-          </Notice>
-        )}
+        <UpdateFailure error={error} what={what} />
         {children(data)}
       </>
     );

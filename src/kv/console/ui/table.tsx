@@ -1,6 +1,6 @@
-/** A data table with sortable numeric columns and paging. */
+/** A data table with sortable numeric columns and paging. If its columns do not fit, each row becomes a block. */
 import type { ComponentChildren } from 'preact';
-import { useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { countText } from '../lib/format.ts';
 import { Button } from './controls.tsx';
 import { Scrollable } from './layout.tsx';
@@ -28,9 +28,33 @@ interface TableProps<Row> {
   pageSize?: number;
 }
 
+/**
+ * Tells whether the table is too wide for its parent. Scrolling sideways would hide buttons, and cut a number so that
+ * it reads as another. A stacked table always fits, so the width that its columns need is remembered.
+ */
+function useStacking() {
+  const table = useRef<HTMLTableElement>(null);
+  const [isStacked, setStacked] = useState(false);
+  useLayoutEffect(() => {
+    const element = table.current!;
+    const parent = element.parentElement!;
+    let neededPx = 0;
+    const update = () => {
+      if (element.offsetWidth > parent.clientWidth) neededPx = Math.max(neededPx, element.offsetWidth);
+      setStacked(neededPx > parent.clientWidth);
+    };
+    const observer = new ResizeObserver(update);
+    for (const observed of [element, parent]) observer.observe(observed);
+    update();
+    return () => observer.disconnect();
+  }, []);
+  return { table, isStacked };
+}
+
 export function Table<Row>({ columns, rows, rowKey, pageSize = 100 }: TableProps<Row>) {
   const [sortedBy, setSortedBy] = useState<string | null>(null);
   const [wantedPage, setPage] = useState(0);
+  const { table, isStacked } = useStacking();
   const shown = columns.filter((column) => column !== false);
   const order = shown.find(({ title }) => title === sortedBy)?.amount;
   const sorted = order ? rows.toSorted((a, b) => (order(b) ?? -1) - (order(a) ?? -1)) : rows;
@@ -39,7 +63,7 @@ export function Table<Row>({ columns, rows, rowKey, pageSize = 100 }: TableProps
   return (
     <>
       <Scrollable>
-        <table class="table">
+        <table ref={table} class={isStacked ? 'table stacked' : 'table'}>
           <thead>
             <tr>
               {shown.map(({ title, amount }) => (
@@ -57,7 +81,7 @@ export function Table<Row>({ columns, rows, rowKey, pageSize = 100 }: TableProps
             {sorted.slice(page * pageSize, (page + 1) * pageSize).map((row) => (
               <tr key={rowKey(row)}>
                 {shown.map(({ title, amount, cell }) => (
-                  <td key={title} class={amount && 'number'}>
+                  <td key={title} class={amount && 'number'} data-title={title}>
                     {cell(row)}
                   </td>
                 ))}

@@ -15,7 +15,7 @@ const IN_FLIGHT = 'Your change has been sent, and leaving does not cancel it. Le
 export function useWrite(changed: boolean) {
   const action = useAction();
   const allowLeaving = useLeaveGuard(action.pending ? IN_FLIGHT : changed ? UNSAVED : null);
-  return { ...action, allowLeaving };
+  return { ...action, allowLeaving, confirmDiscarding: () => !changed || confirm(UNSAVED) };
 }
 
 interface WriteFormProps {

@@ -87,12 +87,7 @@ export class ControllerObserver {
   #logChange(before: string, plan: PlanState): void {
     const state = stateOf(plan);
     if (state === before || (plan.endedMs !== null && this.#isReplayed(plan.endedMs))) return;
-    const { slots, movedSlots, movedKeys } = progressOf(plan);
-    this.#log(
-      plan,
-      state === 'running' ? 'resumed' : state,
-      `${movedSlots} of ${slots} slots and ${movedKeys} keys moved`,
-    );
+    this.#log(plan, state === 'running' ? 'resumed' : state, progressText(plan));
   }
 
   #log(plan: PlanState, change: string, detail: string): void {
@@ -116,6 +111,16 @@ export function progressOf({ moves }: Pick<PlanState, 'moves'>) {
   };
 }
 
+function progressText(plan: PlanState): string {
+  const { slots, movedSlots, movedKeys } = progressOf(plan);
+  const moved = `${movedSlots} of ${slots} slots and ${movedKeys} keys moved`;
+  if (plan.resizes === undefined) return moved;
+  const done = plan.resizes.filter(({ phase }) => phase === 'done').length;
+  const ongoing = plan.resizes.filter(({ phase }) => phase === 'changing' || phase === 'outlasting').length;
+  const changed = `replicas of ${done} of ${plan.resizes.length} shards changed${ongoing > 0 ? `, ${ongoing} in progress` : ''}`;
+  return slots === 0 ? changed : `${moved}; ${changed}`;
+}
+
 function scopeOf(plan: PlanState): string {
   const shardsByVerb = {
     creates: plan.newShards.map(({ id }) => id),
@@ -127,5 +132,6 @@ function scopeOf(plan: PlanState): string {
     .filter(([, shards]) => shards.length > 0)
     .map(([verb, shards]) => `${verb} ${shards.map(shardName).join(', ')}`);
   const { slots } = progressOf(plan);
+  if (slots === 0 && changes.length > 0) return changes.join('; ');
   return [`moves ${slots} ${slots === 1 ? 'slot' : 'slots'}`, ...changes].join('; ');
 }

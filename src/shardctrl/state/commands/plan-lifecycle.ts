@@ -3,7 +3,15 @@
 import * as z from 'zod';
 import type { GroupId } from '../../../raft/index.ts';
 import { FIRST_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6 } from '../../model/feature-level.ts';
-import { isMoved, MAX_WARNINGS, type PlanId, type PlanMove, type PlanState, pendingResizes, type ShardResize } from '../../model/plan.ts';
+import {
+  isMoved,
+  MAX_WARNINGS,
+  type PlanId,
+  type PlanMove,
+  type PlanState,
+  pendingResizes,
+  type ShardResize,
+} from '../../model/plan.ts';
 import { isFormed, shardName } from '../../model/shard-map.ts';
 import type { ControllerState } from '../controller-state.ts';
 import { defineCommand, field } from './define.ts';

@@ -13,8 +13,7 @@ async function published(lastSlot: number) {
   const started = controller.apply({ kind: 'start_batch', plan: 'p1', planMove: 'm1', slots: [[0, lastSlot]] }, 10_000);
   if (started.kind !== 'batch_started') throw new Error(JSON.stringify(started));
   controller.apply({ kind: 'publish', move: started.move, receipt: receiptOf() }, 11_000);
-  const view = (batches = controller.machine.batches()) =>
-    planView(controller.latest, batches, CLOCK);
+  const view = (batches = controller.machine.batches()) => planView(controller.latest, batches, CLOCK);
   return { controller, view };
 }
 
@@ -84,8 +83,7 @@ describe('a plan that is cancelled during a change of replicas', () => {
     const change = controller.index;
     controller.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' });
     controller.apply({ kind: 'plan_finished', plan: 'p1', warnings: [] });
-    const phases = () =>
-      planView(controller.machine.plan('p1')!, [], CLOCK).replica_changes!.map(({ phase }) => phase);
+    const phases = () => planView(controller.machine.plan('p1')!, [], CLOCK).replica_changes!.map(({ phase }) => phase);
     return { controller, change, phases };
   }
 
