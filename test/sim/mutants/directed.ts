@@ -104,7 +104,7 @@ export const DIRECTED_MUTANTS: readonly TestedMutant[] = [
   {
     name: 'resize-done-early',
     property: 'a plan is done only when its shards have the requested replicas',
-    file: 'src/shardctrl/state/commands/members.ts',
+    file: 'src/shardctrl/state/controller-state.ts',
     find: 'hasSize(group, resize.after.length)',
     replace: 'true',
     test: ['test/shardctrl/state/commands/undo.test.ts', 'reverts a change of replicas that outlasts'],

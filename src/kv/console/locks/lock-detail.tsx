@@ -6,7 +6,6 @@ import { nameText, parseKey } from '../lib/key-text.ts';
 import { useQuery } from '../lib/query.ts';
 import { href } from '../lib/route.ts';
 import { useSession } from '../lib/session.ts';
-import { ttlText } from '../lib/ttl.ts';
 import { Card, Facts } from '../ui/layout.tsx';
 import { Loaded, Notice } from '../ui/states.tsx';
 
@@ -54,7 +53,7 @@ export function LockDetail({ name, onlyIfTaken, onFree }: LockDetailProps) {
             'Held for at least': <HeldFor key={String(token)} seenAtMs={seenAtMs} />,
             Waiters: countText(waiters),
             'Fencing token': String(token),
-            'Lease TTL': lease && ttlText(leaseTtlMs(lease)),
+            'Lease TTL': lease && durationText(leaseTtlMs(lease)),
             Lease: lease && <code>{lease}</code>,
           };
           return <Facts facts={facts} />;
