@@ -16,10 +16,8 @@ export function decodeBase64(text: string): Buffer | null {
     : null;
 }
 
-const LONE_SURROGATE = /\p{Surrogate}/u;
-
 /** Decodes a key or value given in JSON. Returns null where `Buffer.from` would silently drop or replace characters. */
 export function decodeText(text: string, encoding: 'utf8' | 'base64' = 'utf8'): Buffer | null {
-  if (encoding !== 'base64') return LONE_SURROGATE.test(text) ? null : Buffer.from(text);
+  if (encoding !== 'base64') return text.isWellFormed() ? Buffer.from(text) : null;
   return decodeBase64(text);
 }

@@ -96,16 +96,19 @@ export function keyFields(key: Uint8Array) {
   return { key: text, key_encoding: encoding };
 }
 
-/** A list item with the field names of the HTTP API. */
+/** A list item with the field names of the HTTP API. JSON omits the undefined fields; spreading would slow an export down. */
 export function itemFields(item: ListedKey) {
   const value = item.value === null ? null : encodedBytes(item.value);
+  const key = encodedBytes(item.key);
   return {
-    ...keyFields(item.key),
-    ...(value === null ? {} : { value: value.text, encoding: value.encoding }),
+    key: key.text,
+    key_encoding: key.encoding,
+    value: value?.text,
+    encoding: value?.encoding,
     revision: item.revision,
     version: item.version,
     content_type: item.contentType,
-    ...(item.expiresInMs === null ? {} : { expires_in: item.expiresInMs }),
-    ...(item.lease === undefined ? {} : { lease: item.lease }),
+    expires_in: item.expiresInMs ?? undefined,
+    lease: item.lease,
   };
 }

@@ -16,6 +16,13 @@ export interface InputItem extends Item {
   readonly position: string;
 }
 
+interface ReadOptions {
+  /** Accepts an export or a dump that lacks keys. */
+  readonly partial?: boolean;
+  /** Returns false for an item to leave out. It may throw. */
+  readonly isSupported?: (item: InputItem) => boolean;
+}
+
 const NEWLINE = 0x0a;
 const MAX_LINE_BYTES = 128 * 1024 * 1024;
 
@@ -107,7 +114,7 @@ function otherForm(text: string, isLast: boolean): string | null {
 export async function* readJsonLines(
   input: AsyncIterable<Buffer>,
   skipped: SkippedKeys,
-  { partial = false, tally = new ExportTally() } = {},
+  { partial = false, isSupported = () => true, tally = new ExportTally() }: ReadOptions & { tally?: ExportTally } = {},
 ): AsyncGenerator<InputItem> {
   let isEmpty = true;
   for await (const lines of splitLines(input)) {
@@ -124,7 +131,7 @@ export async function* readJsonLines(
       if (fields.export_end) tally.addEnd(fields.export_end);
       const item = itemOf(fields, position);
       if (fields.lease) skipped.add('lease', item.key);
-      else yield item;
+      else if (isSupported(item)) yield item;
     }
   }
   if (partial) return;
@@ -263,13 +270,12 @@ function checkComplete({ entries, values, count, more }: EtcdTotals, partial: bo
  * Reads the output of `etcdctl get --prefix -w json`, which is one JSON document of any size. Only its end shows whether
  * it is complete, so store nothing until this has returned.
  * @param ttls the result of `readEtcdTtls`. Keys with a lease are skipped unless they have a TTL there.
- * @param partial accepts a dump that has fewer keys than its range
  */
 export async function* readEtcd(
   input: AsyncIterable<Buffer>,
   skipped: SkippedKeys,
   ttls?: ReadonlyMap<string, number>,
-  partial = false,
+  { partial = false, isSupported = () => true }: ReadOptions = {},
 ): AsyncGenerator<InputItem> {
   const totals: EtcdTotals = { entries: 0, values: 0, count: 0, more: false };
   for await (const members of etcdMembers(input)) {
@@ -292,7 +298,7 @@ export async function* readEtcd(
       } as const;
       const item = itemOf(fields, shown === '' ? entry : `${entry} (${JSON.stringify(shown)})`);
       if (ttlMs === undefined) skipped.add('lease', item.key);
-      else yield item;
+      else if (isSupported(item)) yield item;
     }
   }
   checkComplete(totals, partial);

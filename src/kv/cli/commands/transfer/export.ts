@@ -18,6 +18,7 @@ const PAGE_SIZE = 1_000;
 
 interface Line {
   readonly key: string;
+  export_mark?: number;
 }
 
 /** Returns a formatter for pages that have just been read, which replaces their TTLs by times on the cluster's clock. */
@@ -44,14 +45,15 @@ async function writeLines(produce: (add: (lines: readonly Line[]) => Promise<voi
   let isOpen = false;
   try {
     await produce(async (lines) => {
-      let text = '';
-      for (const line of lines) {
-        const mark = markOf(line.key);
-        tally.addLine(mark);
-        text += `${isOpen ? '}\n' : ''}${JSON.stringify(line).slice(0, -1)},"export_mark":${mark}`;
-        isOpen = true;
-      }
-      await write(text);
+      if (lines.length === 0) return;
+      const texts = lines.map((line) => {
+        line.export_mark = markOf(line.key);
+        tally.addLine(line.export_mark);
+        return JSON.stringify(line);
+      });
+      const previousEnd = isOpen ? '}\n' : '';
+      isOpen = true;
+      await write(previousEnd + texts.join('\n').slice(0, -1));
     });
   } catch (error) {
     // An empty output would look like an export without keys. On a terminal, the error needs a line of its own.

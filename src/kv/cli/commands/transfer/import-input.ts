@@ -97,21 +97,18 @@ export class ImportInput {
   read(valueBytes: number, tally = new ExportTally()): Reading {
     const { format, skipUnsupported, partial } = this.#flags;
     const skipped = new SkippedKeys();
-    const all =
-      format === 'etcd'
-        ? readEtcd(this.#unread, skipped, this.#ttls, partial)
-        : readJsonLines(this.#unread, skipped, { partial, tally });
-    async function* supported(): AsyncGenerator<InputItem> {
-      for await (const item of all) {
-        const isTooLong = item.key.length > MAX_KEY_BYTES;
-        if (isTooLong && !skipUnsupported)
-          throw new Error(`${item.position}: key: must be 1 to ${MAX_KEY_BYTES} bytes`);
-        if (isTooLong) skipped.add('key_too_long', item.key);
-        else if (skipUnsupported && item.value.length > valueBytes) skipped.add('value_too_large', item.key);
-        else yield item;
-      }
+    function isSupported({ key, value, position }: InputItem): boolean {
+      const isTooLong = key.length > MAX_KEY_BYTES;
+      if (isTooLong && !skipUnsupported) throw new Error(`${position}: key: must be 1 to ${MAX_KEY_BYTES} bytes`);
+      if (!skipUnsupported || (!isTooLong && value.length <= valueBytes)) return true;
+      skipped.add(isTooLong ? 'key_too_long' : 'value_too_large', key);
+      return false;
     }
-    return { items: supported(), skipped };
+    const items =
+      format === 'etcd'
+        ? readEtcd(this.#unread, skipped, this.#ttls, { partial, isSupported })
+        : readJsonLines(this.#unread, skipped, { partial, isSupported, tally });
+    return { items, skipped };
   }
 
   /**
