@@ -1,7 +1,8 @@
 /** Opens the file or pipe of an import, and checks it before anything is stored. */
-import { createReadStream, fstatSync } from 'node:fs';
+import { fstatSync, read } from 'node:fs';
 import { open, stat } from 'node:fs/promises';
 import { Readable } from 'node:stream';
+import { promisify } from 'node:util';
 import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.ts';
 import type { DestinationLimits } from '../../../tools/destination-limits.ts';
 import { ExportTally } from '../../../tools/import/export-marks.ts';
@@ -38,18 +39,31 @@ function inheritedFd(file: string): number | undefined {
   return file.startsWith('/dev/fd/') ? Number(file.slice('/dev/fd/'.length)) : undefined;
 }
 
+const CHUNK_BYTES = 64 * 1024;
+
+/**
+ * Reads a file to its end. A `ReadStream` would close the descriptor if its reader stopped early.
+ * @param start null for the file's current position
+ */
+async function* chunksOf(fd: number, start: number | null): AsyncGenerator<Buffer> {
+  for (let offset = 0; ;) {
+    const position = start === null ? null : start + offset;
+    const { buffer, bytesRead } = await promisify(read)(fd, Buffer.allocUnsafe(CHUNK_BYTES), 0, CHUNK_BYTES, position);
+    if (bytesRead === 0) return;
+    offset += bytesRead;
+    yield buffer.subarray(0, bytesRead);
+  }
+}
+
 /**
  * Returns a function that reads the unread part of a regular file any number of times, as for `import < FILE`. Node.js
  * cannot ask for a file's position, so this reads to the end and counts back.
  */
 async function rereaderOf(fd: number): Promise<() => Readable> {
-  // Destroying the file's stream would close the descriptor.
-  const read = (start?: number): Readable =>
-    Readable.from(createReadStream('', { fd, start, autoClose: false }).iterator({ destroyOnReturn: false }));
   let unreadBytes = 0;
-  for await (const chunk of read()) unreadBytes += chunk.length;
+  for await (const chunk of chunksOf(fd, null)) unreadBytes += chunk.length;
   const start = fstatSync(fd).size - unreadBytes;
-  return () => read(start);
+  return () => Readable.from(chunksOf(fd, start));
 }
 
 /** An item of an etcd dump, with its key and value in base64. */
