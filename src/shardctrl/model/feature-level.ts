@@ -23,7 +23,7 @@ export const LEVEL_5 = 5;
 export const LEVEL_6 = 6;
 
 /** The highest level that this build supports. A release that adds anything replicated raises it by one. */
-export const NEWEST_LEVEL: number = LEVEL_6;
+export const NEWEST_LEVEL = 6;
 
 /** The level whose features may be used: every shard that owns slots has logged it. */
 export const activeLevel = (map: ShardMap | null): number => map?.level ?? FIRST_LEVEL;
