@@ -135,6 +135,7 @@ test('status shows the protection, and warns where clients may have written', as
   await destination.putJson(checkpointKey(Buffer.from('open/')), unprotected);
   const { stdout, stderr } = await run('open/', 'status');
   expect([stdout, stderr]).toEqual([expect.stringMatching(/ yes +no/), expect.stringContaining('may have written')]);
+  expect((await run('open/', 'promote')).stderr).toContain('may have written');
 });
 
 test('status does not take a mirror of 0.4.0 for an unfinished copy', async () => {

@@ -114,6 +114,10 @@ export async function listCheckpoints(destination: QuorateClient, within: Buffer
   return found;
 }
 
+/** True if the copy counts as consistent, although the prefix has been writable since its last full copy began. */
+export const mayHaveStrays = ({ checkpoint, protection }: ListedMirror): boolean =>
+  checkpoint.consistent && !checkpoint.promoted && (protection === null || protection !== checkpoint.protection);
+
 export function listedStatusOf(
   { checkpoint, protection }: ListedMirror,
   nowMs: number,

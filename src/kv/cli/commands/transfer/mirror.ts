@@ -24,8 +24,8 @@ const COLUMNS = ['PREFIX', 'STATE', 'COMPLETE UNTIL', 'LAG', 'CONSISTENT', 'READ
 const UNFINISHED =
   "the promotion is not finished; run 'quorate mirror promote' again before applications use the destination";
 
-const STRAYS =
-  'clients may have written to the destination; a mirror of this version removes such writes once the destination is upgraded';
+const STRAYS = 'clients may have written to the destination, so it may differ from the source';
+const STRAYS_REMEDY = 'a mirror of this version removes such writes once the destination is upgraded';
 
 interface MirrorArgs extends GlobalOptions {
   readonly to: string;
@@ -61,7 +61,7 @@ async function withDestination(args: MirrorArgs, use: (destination: QuorateClien
 }
 
 async function printStatus(args: MirrorArgs, destination: QuorateClient, within: Buffer, maxLagMs?: number) {
-  const { listCheckpoints, listedStatusOf } = await checkpoints();
+  const { listCheckpoints, listedStatusOf, mayHaveStrays } = await checkpoints();
   const found = await listCheckpoints(destination, within);
   if (found.length === 0) throw new CliError('the destination has no such mirror; check --to and --prefix');
   const mirrors = found.map((mirror) => {
@@ -83,9 +83,7 @@ async function printStatus(args: MirrorArgs, destination: QuorateClient, within:
       : 'a full copy has not finished, so it may lack keys and hold parts of transactions';
   });
   for (const reason of new Set(reasons)) warn(`the destination is not consistent: ${reason}`);
-  const mayHaveStrays = ({ checkpoint, protection }: (typeof found)[number]): boolean =>
-    checkpoint.consistent && !checkpoint.promoted && (protection === null || protection !== checkpoint.protection);
-  if (found.some(mayHaveStrays)) warn(STRAYS);
+  if (found.some(mayHaveStrays)) warn(`${STRAYS}; ${STRAYS_REMEDY}`);
   if (mirrors.some(({ state }) => state === 'promoting')) warn(UNFINISHED);
   const isLate = maxLagMs !== undefined && mirrors.some(({ lag_ms: lagMs }) => lagMs === null || lagMs > maxLagMs);
   const failure = isLate ? new CliError('a mirror is not within --max-lag; check that its process is running') : null;
@@ -141,6 +139,8 @@ const subcommands = (command: Argv<MirrorArgs>) =>
       (sub) => sub.option('yes', YES_OPTION),
       (args) =>
         withDestination(args, async (destination, prefix) => {
+          const { listCheckpoints, mayHaveStrays } = await checkpoints();
+          if ((await listCheckpoints(destination, prefix)).some(mayHaveStrays)) warn(STRAYS);
           await confirmChange(destination, args.yes, () => promotionText(destination, prefix));
           const { promote } = await import('../../../tools/mirror/destination.ts');
           await promote(destination, prefix).catch((error: unknown) => {
