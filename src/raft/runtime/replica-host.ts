@@ -181,7 +181,9 @@ export class ReplicaHost {
       this.#markFailed(recovered.group, null, new ReplicaCorruptError(reason));
     } else {
       try {
-        const replica = await this.#openReplica(id, recovered, engine);
+        const replica = await this.#openReplica(id, recovered, engine).catch((error: unknown) =>
+          this.#reopenIfBlank(id, recovered, error),
+        );
         this.#replicas.set(recovered.group, replica);
       } catch (error) {
         if (!(error instanceof UnsupportedFormatError) && !isCorruption(error)) throw error;
@@ -193,6 +195,19 @@ export class ReplicaHost {
   #openReplica(id: ReplicaId, recovered: RecoveredGroup, engine?: StateEngine): Promise<Replica> {
     const schedule = (replica: Replica): void => this.#turns.schedule(replica);
     return Replica.open({ id, recovered, engine, environment: this.#environment, shared: this.#shared, schedule });
+  }
+
+  /**
+   * Gives a blank replica a new engine if its own is corrupt, and otherwise throws `error`. A blank replica never writes
+   * to its engine, and a fork or a snapshot would have made the log name another one. Its term and vote are in the log,
+   * which is intact and stays, so the replica forgets nothing.
+   */
+  async #reopenIfBlank(id: ReplicaId, recovered: RecoveredGroup, error: unknown): Promise<Replica> {
+    const { group, snapshot } = recovered;
+    if (!isCorruption(error) || snapshot.conf.voters.length > 0) throw error;
+    this.#options.event('warn', `creating the empty database of a blank replica again: ${error.message}`, { group });
+    await this.#options.engines.remove(snapshot.engine);
+    return this.#openReplica(id, recovered);
   }
 
   #markFailed(group: GroupId, id: ReplicaId | null, error: Error): void {

@@ -11,7 +11,7 @@
  * unknown, unless the log shows that it was still being copied.
  */
 
-import type { LeaderScope } from '../leader-scope.ts';
+import { FOREVER, type LeaderScope } from '../leader-scope.ts';
 import { isResumable, receiptOf, type SlotBatch } from '../model/plan.ts';
 import { groupOf, shardName } from '../model/shard-map.ts';
 import type { ChildShard, FreezeReceipt, Installed, SlotCommand } from '../model/shard-port.ts';
@@ -34,6 +34,8 @@ export class BatchRun {
   readonly #pauses: PauseTimer;
   /** The reason to abort, if an earlier run may have frozen this batch. Otherwise null. */
   readonly #inherited: string | null;
+  /** True once the source has ended the move without a freeze in force, so that no Install can succeed. */
+  isUnfrozen = false;
 
   constructor(
     scope: LeaderScope,
@@ -152,13 +154,20 @@ export class BatchRun {
     const isServing = this.#isSourceServing;
     const unfreeze = () => this.#context.sendUntil(this.#context.command('unfreeze'), from, ['ok', 'undone', 'ended']);
     if (isServing) await unfreeze();
+    this.isUnfrozen = isServing;
     // The new shard of a split may never get a leader. It need not abort its import, because it is retired.
     if (!(isServing && split)) {
-      const response = await this.#context.sendUntil(this.#context.command('abort_import'), to, [
-        'aborted',
-        'installed',
-      ]);
-      if (response?.kind === 'installed') return this.#rollForward(response);
+      // `replace_new_shard` ends the batch without the destination.
+      const isEnded = (): boolean =>
+        !this.#scope.controller
+          .state()
+          .batches()
+          .some((batch) => batch.move === move);
+      const limit = isServing ? { deadlineMs: null, cancelled: isEnded } : FOREVER;
+      const abortImport = this.#context.command('abort_import');
+      const response = await this.#context.sendUntil(abortImport, to, ['aborted', 'installed'], limit);
+      if (response === null) return 'ended';
+      if (response.kind === 'installed') return this.#rollForward(response);
       await unfreeze();
     }
     this.#pauses.end();

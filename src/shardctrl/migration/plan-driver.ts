@@ -4,8 +4,10 @@
  * All progress is in the controller log, so a new leader can take over at any point.
  */
 
+import type { NodeId } from '../../raft/index.ts';
 import { type DriverOptions, LeaderScope, type Obstacle, type StallListener } from '../leader-scope.ts';
-import { activeLevel, FIRST_LEVEL } from '../model/feature-level.ts';
+import type { CorruptReplica } from '../membership/member-context.ts';
+import { activeLevel, FIRST_LEVEL, LEVEL_6 } from '../model/feature-level.ts';
 import {
   DRIVER_ENDED,
   isMoved,
@@ -17,7 +19,7 @@ import {
   shardsAwaitingSplit,
   slotsToStart,
 } from '../model/plan.ts';
-import { groupOf, shardName } from '../model/shard-map.ts';
+import { groupOf, isFormed, shardName } from '../model/shard-map.ts';
 import { type MoveId, ShardUnavailable } from '../model/shard-port.ts';
 import { firstSlots, formatSlots, type SlotRanges } from '../model/slot-ranges.ts';
 import { batchSizesFor, packBatch } from '../planner/batch-packing.ts';
@@ -43,6 +45,7 @@ export class PlanDriver {
   readonly #inherited: Map<MoveId, string>;
   #wake = (): void => {};
   #finalizing = false;
+  #replacing = false;
 
   constructor(options: DriverOptions) {
     this.#scope = new LeaderScope(options);
@@ -68,6 +71,35 @@ export class PlanDriver {
     const [reason] = [...this.#runs.values(), ...this.#pending.values()].flatMap(({ stall }) => stall ?? []);
     if (plan === null || reason === undefined) return [];
     return [{ task: `${plan.ending === null ? '' : 'the rollback of '}plan ${plan.id}`, reason }];
+  }
+
+  /**
+   * Replaces a new shard of the plan whose corrupt replicas cannot be rebuilt, unless it may own slots. A rebuild needs
+   * a majority, and a shard that awaits its split cannot change its members at all. Call it periodically.
+   */
+  replaceCorruptShard(corruptReplicas: (node: NodeId) => readonly CorruptReplica[]): void {
+    const state = this.#scope.controller.state();
+    const [map, plan] = [state.map()!, state.runningPlan()];
+    if (plan === null || this.#replacing || activeLevel(map) < LEVEL_6) return;
+    for (const shard of map.shards) {
+      if (shard.slots.length > 0 || !plan.newShards.some(({ id }) => id === shard.id)) continue;
+      const corrupt = shard.members.filter(({ node, replica }) =>
+        corruptReplicas(node).some((each) => each.group === shard.id && (each.replica ?? replica) === replica),
+      );
+      if (corrupt.length < (isFormed(shard) ? shard.members.length / 2 : 1)) continue;
+      const unfrozen = state.batches().flatMap(({ to, move }) => (to === shard.id ? move : []));
+      if (unfrozen.some((move) => this.#runs.get(move)?.isUnfrozen !== true)) continue;
+      if (plan.ending !== null && unfrozen.length === 0) continue;
+      this.#replacing = true;
+      const replace = async (): Promise<void> => {
+        if ((await this.#scope.propose({ kind: 'replace_new_shard', shard: shard.id, unfrozen })).kind !== 'ok') return;
+        const cause = `which owned no slots and was corrupt on ${corrupt.map(({ node }) => node).join(', ')}`;
+        this.#scope.event('warn', `plan ${plan.id} has given up ${shardName(shard.id)}, ${cause}`, { plan: plan.id });
+      };
+      return void this.#supervise('replacing a new shard', replace(), () => {
+        this.#replacing = false;
+      });
+    }
   }
 
   #reconcile(): void {
@@ -180,7 +212,9 @@ export class PlanDriver {
       pending.setStall(`a batch of ${move.id} failed and will be repeated: ${move.lastFailure}`);
       await this.#scope.sleep(this.#scope.backoffMs(move.failures));
     }
-    const limit = this.#scope.untilPlanEnds(plan.id);
+    // The destination may be replaced meanwhile, and would then never respond.
+    const isReplaced = (): boolean => groupOf(this.#scope.controller.state().map()!, move.to) === undefined;
+    const limit = { deadlineMs: null, cancelled: () => this.#scope.isPlanEnding(plan.id) || isReplaced() };
     if ((await this.#scope.retry(pending, (timeoutMs) => this.#probe(move, timeoutMs), limit)) === null) return;
     const slots = move.split ? move.slots : await this.#packBatch(plan, move, pending);
     if (slots === null) return;

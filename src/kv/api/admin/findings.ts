@@ -38,6 +38,7 @@ const KINDS = {
   controller_no_leader: FAULT,
   tokens_expiring: FAULT,
   controller_majority_lost: FAULT,
+  plan_blocked: FAULT,
   shard_degraded: FAULT,
   controller_degraded: FAULT,
   node_down: FAULT,

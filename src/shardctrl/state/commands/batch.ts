@@ -5,6 +5,7 @@
 
 import * as z from 'zod';
 import type { GroupId } from '../../../raft/index.ts';
+import { LEVEL_6 } from '../../model/feature-level.ts';
 import { WEIGHT_DEFAULT } from '../../model/limits.ts';
 import {
   addDigests,
@@ -178,32 +179,62 @@ export const batchAborted = defineCommand(
     const batch = state.batches.get(command.move);
     if (batch === undefined) return ENDED;
     if (batch.phase !== 'cancelling') return { kind: 'nothing', detail: 'that batch is not being cancelled' };
-    const { plan, move } = planOf(state, batch);
-    state.dropBatch(batch.move);
-    state.putMove(plan.id, {
-      ...move,
-      // A leader change is no evidence that the move cannot succeed.
-      failures: batch.reason === DRIVER_ENDED ? move.failures : move.failures + 1,
-      lastFailure: batch.reason,
-      pauseMs: longer(move.pauseMs, command.pauseMs),
-      undone: plan.ending === null ? move.undone : unionSlots(move.undone, batch.slots),
-    });
-    if (batch.split && plan.ending === null) replaceChild(state, batch.to, timestampMs);
+    endAttempt(state, batch, command.pauseMs);
+    // Replicas of the child may have forked, or may still do so, and checkpoints of different indexes must never meet in
+    // one group.
+    if (batch.split) replaceShard(state, batch.to, timestampMs);
     return { kind: 'ok' };
   },
 );
 
+function endAttempt(state: ControllerState, batch: SlotBatch, pauseMs: number | null): void {
+  const { plan, move } = planOf(state, batch);
+  state.dropBatch(batch.move);
+  state.putMove(plan.id, {
+    ...move,
+    // A leader change is no evidence that the move cannot succeed.
+    failures: batch.reason === DRIVER_ENDED ? move.failures : move.failures + 1,
+    lastFailure: batch.reason,
+    pauseMs: longer(move.pauseMs, pauseMs),
+    undone: plan.ending === null ? move.undone : unionSlots(move.undone, batch.slots),
+  });
+}
+
 /**
- * Gives the next attempt at a split a shard with a new id. Replicas of the old one may have forked, or may still do so,
- * and checkpoints of different indexes must never meet in one group.
+ * Gives up a shard that the running plan has created, and that owns no slot yet. Its replicas are not emptied, because
+ * they would forget their votes and entries. Another group takes its place.
+ *
+ * A batch in flight may have been installed, which makes the shard the only owner of its slots. `unfrozen` must therefore
+ * list all batches to the shard, and the proposer must know that their sources serve the slots for good.
  */
-function replaceChild(state: ControllerState, old: GroupId, timestampMs: number): void {
+export const replaceNewShard = defineCommand(
+  'replace_new_shard',
+  { shard: field.shard, unfrozen: z.array(field.count).readonly() },
+  (state, { shard, unfrozen }, { timestampMs }) => {
+    const isNew = state.runningPlan()?.newShards.some(({ id }) => id === shard) === true;
+    if (!isNew || state.requireMap().shards.find(({ id }) => id === shard)?.slots.length !== 0)
+      return { kind: 'nothing', detail: `${shardName(shard)} is not a new shard without slots` };
+    const batches = [...state.batches.values()].filter(({ from, to }) => from === shard || to === shard);
+    if (batches.some(({ move, phase }) => phase !== 'cancelling' || !unfrozen.includes(move)))
+      return { kind: 'nothing', detail: `${shardName(shard)} may have installed slots` };
+    for (const batch of batches) endAttempt(state, batch, null);
+    replaceShard(state, shard, timestampMs);
+    return { kind: 'ok' };
+  },
+  { level: LEVEL_6 },
+);
+
+/** Continues the plan with a new id in place of one of its new shards. A plan that is ending retires the shard anyway. */
+function replaceShard(state: ControllerState, old: GroupId, timestampMs: number): void {
   const plan = state.runningPlan()!;
+  if (plan.ending !== null) return;
   const entry = state.requireMap().shards.find(({ id }) => id === old)!;
   const id = state.nextShard;
   const renamed = (shard: GroupId): GroupId => (shard === old ? id : shard);
   const newShards = plan.newShards.map((shard) => ({ ...shard, id: renamed(shard.id) }));
-  const child = initialShard(state.requireMap(), newShards.find((shard) => shard.id === id)!);
+  const placed = newShards.find((shard) => shard.id === id)!;
+  // The planned nodes of a shard that starts empty may have left the cluster since.
+  const child = isFormed(entry) ? { ...placed, members: entry.members } : initialShard(state.requireMap(), placed);
   state.retire(entry, timestampMs);
   state.changeMap({ kind: 'shards', shards: [child] });
   if (entry.weight !== WEIGHT_DEFAULT) state.changeMap({ kind: 'weights', weights: [[id, entry.weight]] });

@@ -51,6 +51,7 @@ describe('status', () => {
   test.each([
     ['tokens_expired', 1, 1],
     ['node_degraded', 1, 1],
+    ['plan_blocked', 1, 1],
     ['link_down', 0, 1],
     ['resharding', 0, 1],
     ['poor_spread', 0, 0],

@@ -2,14 +2,22 @@
 
 import { expect, it } from 'vitest';
 import { DRIVER_ENDED, firstSlots, groupOf, nodesOf } from '../../../../src/shardctrl/index.ts';
+import { LEVEL_6 } from '../../../../src/shardctrl/model/feature-level.ts';
 import { MemoryController, nodesOf as nodeEntries, receiptOf } from '../../support/memory-controller.ts';
 
 const RESHARD = { kind: 'reshard', shards: 3, splitSources: [1] } as const;
 
 /** Plans to split s3 off s1 (m1) and to copy more slots to it from s2 (m2). */
-async function planned() {
+async function planned(level?: number) {
   const controller = await MemoryController.open();
-  controller.apply({ kind: 'init', clusterId: 'c', nodes: nodeEntries(3), shards: 2, replicas: 3 });
+  controller.apply({
+    kind: 'init',
+    clusterId: 'c',
+    nodes: nodeEntries(3),
+    shards: 2,
+    replicas: 3,
+    ...(level && { level }),
+  });
   controller.apply(RESHARD);
   return {
     controller,
@@ -75,4 +83,20 @@ it('retires the new shard if the plan ends before its split', async () => {
   controller.apply({ kind: 'plan_finished', plan: 'p1', warnings: [] });
   expect(controller.map.shards.map(({ id }) => id)).toEqual([1, 2]);
   expect(controller.machine.retired()).toEqual([3]);
+});
+
+it('replaces a new shard only while it cannot own a slot', async () => {
+  const { controller, start } = await planned(LEVEL_6);
+  const replace = (shard: number, unfrozen: number[] = []) =>
+    controller.apply({ kind: 'replace_new_shard', shard, unfrozen }).kind;
+  expect([replace(1), replace(3), replace(3)]).toEqual(['nothing', 'ok', 'nothing']);
+  start();
+  const move = controller.index;
+  expect([replace(4), replace(4, [move])]).toEqual(['nothing', 'nothing']);
+  controller.apply({ kind: 'cancel_batch', move, reason: 'no leader' });
+  expect([replace(4), replace(4, [move])]).toEqual(['nothing', 'ok']);
+  expect(controller.latest.moves).toMatchObject([{ to: 5, failures: 1 }, { to: 5 }]);
+  start();
+  controller.apply({ kind: 'publish', move: controller.index, receipt: receiptOf() });
+  expect([replace(5), controller.machine.retired()]).toEqual(['nothing', [3, 4]]);
 });

@@ -7,6 +7,7 @@
  *   publish          the receipt matches the source's Freeze and the destination's Install; the source froze no
  *                    other batch at the same time, unless the round was abandoned
  *   batch_aborted    both shards have recorded the abort; it counts as a failure unless it was only postponed
+ *   replace_new_shard  the shard owns nothing; none of its batches was installed, and their sources serve again
  *   batch_done       the source has purged the slots; the reported pause covers the time they were frozen
  *   members_changed  the change is durable on a majority; the replica count is as requested; no one is still joining
  *   shard_retired    the shard owns nothing and has purged everything
@@ -208,7 +209,7 @@ export class ControllerAccounting {
     const before: Before = {
       batch,
       failures: batch === undefined ? 0 : failuresOf(machine, batch),
-      map: isPlanRequest(command) ? machine.map() : null,
+      map: isPlanRequest(command) || command.kind === 'replace_new_shard' ? machine.map() : null,
       group: command.kind === 'members_changed' ? groupChanged(machine, command.change) : null,
     };
     const result = apply();
@@ -252,6 +253,8 @@ export class ControllerAccounting {
         return batch === undefined
           ? 'unknown batch'
           : (this.#aborted(machine, batch) ?? checkFailureCount(batch, failures, failuresOf(machine, batch)));
+      case 'replace_new_shard':
+        return this.#replaced(machine, command.shard, command.unfrozen, map!);
       case 'batch_done':
         return batch === undefined ? 'unknown batch' : this.#done(machine, batch);
       case 'members_changed':
@@ -355,14 +358,31 @@ export class ControllerAccounting {
     const { aborted, undone, installed } = this.#attempt(move);
     if (installed !== null) return `move ${move} was installed`;
     const next = split ? machine.plan(plan)!.moves.find(({ id }) => id === planMove)!.to : to;
-    const running = this.#running;
-    // The next attempt at a split has a new shard, which takes the place of this one in the request.
-    if (next !== to && running?.request.kind === 'reshard') {
-      const weights = running.request.weights.map(([id, weight]) => [id === to ? next : id, weight] as const);
-      this.#running = { ...running, request: { ...running.request, weights } };
-    }
+    this.#rename(to, next);
     if (!aborted && !split) return `the destination of move ${move} has not recorded the abort`;
     return undone ? null : `the source of move ${move} has not resumed serving`;
+  }
+
+  #replaced(
+    machine: ControllerStateMachine,
+    shard: GroupId,
+    moves: readonly MoveId[],
+    before: ShardMap,
+  ): string | null {
+    const next = machine.map()!.shards.find(({ id }) => groupOf(before, id) === undefined);
+    this.#rename(shard, next?.id ?? shard);
+    if (before.shards.some(({ id, slots }) => id === shard && slots.length > 0))
+      return `${shardName(shard)} owns slots`;
+    const unsafe = moves.find((move) => this.#attempt(move).installed !== null || !this.#attempt(move).undone);
+    return unsafe === undefined ? null : `move ${unsafe} was installed, or its source has not resumed serving`;
+  }
+
+  /** A shard that replaces a new one also takes its place in the request. */
+  #rename(old: GroupId, next: GroupId): void {
+    const running = this.#running;
+    if (running?.request.kind !== 'reshard') return;
+    const weights = running.request.weights.map(([id, weight]) => [id === old ? next : id, weight] as const);
+    this.#running = { ...running, request: { ...running.request, weights } };
   }
 
   #done(machine: ControllerStateMachine, { plan, receipt, move, from, slots }: SlotBatch): string | null {

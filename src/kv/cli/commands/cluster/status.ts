@@ -26,6 +26,11 @@ const MAX_HOT_ENTRIES = 1_000;
 const MAX_NODE_COLUMNS = 7;
 /** Longer tables push the summary off the screen, so it is repeated below them. */
 const MAX_SCREEN_ROWS = 40;
+/**
+ * The findings that fail the command although they are not critical. A degraded node looks alive, so a script without
+ * `--strict` might go on to stop another. A blocked plan means a shard without a majority, which may hold frozen slots.
+ */
+const FAILING_CODES = new Set(['node_degraded', 'plan_blocked']);
 const GOOD = new Set(['ok', 'healthy', 'leader', 'follower']);
 
 function stateText(colors: Colors, state: string): string {
@@ -147,8 +152,7 @@ async function render(colors: Colors, status: NodeStatus): Promise<string> {
 /** Returns the error to exit with, if any. */
 function failure(view: ClusterView, strict = false): CliError | null {
   const findings = abridged(view.findings);
-  // A degraded node looks alive, so a script without `--strict` might go on to stop another.
-  const errors = findings.filter(({ severity, code }) => severity === 'critical' || code === 'node_degraded');
+  const errors = findings.filter(({ severity, code }) => severity === 'critical' || FAILING_CODES.has(code));
   if (errors.length > 0) return new CliError(errors.map(({ message }) => message).join('; '));
   const obstacles = findings.flatMap(({ blocks_stop: blocks, message }) => (strict && blocks ? message : []));
   return obstacles.length > 0 ? new CliError(`do not stop a node now: ${obstacles.join('; ')}`) : null;

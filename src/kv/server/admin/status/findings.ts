@@ -154,9 +154,15 @@ function* dataFindings({ map, diverged, verification }: Observation, { diskSpace
     yield findingOf('verification_differences', `verification found differences in ${listed(different)}`);
 }
 
-/** A paused plan changes nothing, so it is no reason to delay a restart. It is easily forgotten, however. */
-function* planFindings({ plan, resharding }: Observation) {
+function* planFindings(seen: Observation, context: AdminContext) {
+  const { plan, resharding } = seen;
   const name = plan === null ? 'a plan' : `plan ${plan.id}`;
+  // A new shard may lack a leader for a long time, so `leaderFindings` leaves it out.
+  const leaderless = resharding.filter((shard) => !seen.hasLeader(shard));
+  const advice = "if that lasts, run 'quorate reshard cancel', and if the rollback waits too, 'quorate recover'";
+  for (const { message } of lostMajorities('plan_blocked', leaderless, seen, context, advice))
+    yield findingOf('plan_blocked', `${name} cannot proceed: ${message}`);
+  // A paused plan changes nothing, so it is no reason to delay a restart. It is easily forgotten, however.
   if (plan?.status === 'paused') {
     const effect = 'no other plan, automatic split or upgrade can proceed';
     yield findingOf(
@@ -194,7 +200,13 @@ function stuckLocks({ hasLeader }: Observation, { outages, maps }: AdminContext)
 }
 
 /** Finds the groups that no election can help. No rebuild can either, because it needs a leader. */
-function lostMajorities(code: FindingCode, leaderless: readonly GroupId[], seen: Observation, context: AdminContext) {
+function lostMajorities(
+  code: FindingCode,
+  leaderless: readonly GroupId[],
+  seen: Observation,
+  context: AdminContext,
+  advice = "unless the network is partitioned or these members can return with intact data, run 'quorate recover'",
+) {
   const causes: string[] = [];
   const lost = leaderless.filter((group) => {
     const { members, joining, rebuilds = [] } = groupOf(seen.map, group)!;
@@ -212,8 +224,6 @@ function lostMajorities(code: FindingCode, leaderless: readonly GroupId[], seen:
   });
   // To a node that is cut off, a majority that still serves looks lost too.
   const seenBy = `as seen from ${context.self} (${listed(causes)})`;
-  const advice =
-    "unless the network is partitioned or these members can return with intact data, run 'quorate recover'";
   return about(code, lost, `has|have no majority ${seenBy}: ${advice} (docs/runbooks/lost-majority.md)`);
 }
 
