@@ -131,7 +131,8 @@ export class LocalTarget implements Target {
     judgements.push(skipped === null ? await this.#compareReplicas() : clusterJudgement('replicas', [], skipped));
     this.testbed.logs.poll();
     const hasStalled = this.#journal.hasFinished('disk-stall');
-    for (const name of hasStalled ? ['raft', 'syncs'] : ['raft'])
+    const hasRestarted = this.testbed.promises.comparisons > 0;
+    for (const name of ['raft', ...(hasRestarted ? ['promises'] : []), ...(hasStalled ? ['syncs'] : [])])
       judgements.push(clusterJudgement(name, this.#journal.violationsOf(name), null));
     this.#client.close();
     return {

@@ -1,4 +1,5 @@
 /** Decides which of the selected nemeses this machine supports, and records why the others cannot run. */
+import { familyOf } from './monitor/journal.ts';
 import type { Capability, Nemesis } from './nemeses/nemesis.ts';
 import { hasNetem } from './network/namespace-links.ts';
 import type { ChaosOptions, LocalCluster, Selection } from './options.ts';
@@ -48,8 +49,9 @@ export function planRun(
   const { isolation, hasNetem, ext4Problem, faketime } = machine;
   if (network === 'namespaces' && isolation !== 'network')
     throw new InputError('--network namespaces: needs Linux, root, and the programs unshare and ip');
-  // Namespaces drop real packets. The aimed faults need proxies, which delay one direction of one link.
-  const prefersProxies = nemeses.some(({ isAimed }) => isAimed);
+  // Namespaces drop real packets. The aimed faults need proxies, which delay one direction of one link, and only a
+  // proxy sees what a node has promised before it is killed.
+  const prefersProxies = nemeses.some(({ isAimed, name }) => isAimed || familyOf(name) === 'kill');
   const suitsNamespaces = isolation === 'network' && !prefersProxies && (hasNetem || !needs(nemeses, 'shaped links'));
   const chosen = network === 'auto' ? (suitsNamespaces ? 'namespaces' : 'proxy') : network;
   const lacking: Readonly<Record<Capability, string | null>> = {
@@ -73,6 +75,7 @@ export function planRun(
   });
   if (nemeses.length > 0 && possible.length + background.length === 0)
     throw new InputError(`--nemesis ${skipped[0]!.name}: ${skipped[0]!.reason}`);
+  if (chosen === 'namespaces' && prefersProxies) skipped.push({ name: 'promises', reason: 'needs --network proxy' });
   return {
     nemeses: possible,
     network: chosen,

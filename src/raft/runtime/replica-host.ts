@@ -154,6 +154,7 @@ export class ReplicaHost {
       await host.close();
       throw error;
     }
+    for (const replica of host.#replicas.values()) host.#logResumed(replica);
     options.transport.onFrame(Channel.Raft, (from, frame) => host.#onRaftFrame(from, frame));
     options.transport.onFrame(Channel.Snapshot, (from, frame) => host.#onSnapshotFrame(from, frame));
     options.transport.onPeer((peer, event) => {
@@ -163,6 +164,13 @@ export class ReplicaHost {
       host.#onTick(lateMs),
     );
     return host;
+  }
+
+  /** Logs what a replica has recovered, before any message can change it. `quorate chaos` checks these fields. */
+  #logResumed(replica: Replica): void {
+    const { id, term, vote, lastIndex } = replica.status();
+    const log = { last_index: lastIndex, last_term: replica.termAt(lastIndex) };
+    this.#options.event('info', 'replica resumed', { group: replica.group, replica: id, term, vote, ...log });
   }
 
   async #resume(recovered: RecoveredGroup, engine?: StateEngine): Promise<void> {

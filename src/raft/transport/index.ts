@@ -6,3 +6,4 @@ export { DEFAULT_LIMITS, type TransportEvent, type TransportLimits } from './lin
 export { decodeMessages, encodeMessages, type GroupMessage } from './message-codec.ts';
 export type { TransportTls } from './peer-tls.ts';
 export { openTcpTransport, type TcpTransport, type TcpTransportOptions } from './tcp-transport.ts';
+export { FrameParser } from './wire-frame.ts';

@@ -41,6 +41,38 @@ export const BROKEN_BUILDS: readonly BrokenBuild[] = [
     nemeses: 'disk-stall',
   },
   {
+    name: 'forgotten-vote',
+    description: 'A replica does not store its vote, so it can vote again in the same term after a restart.',
+    edits: ['vote-not-persisted'],
+    nemeses: 'kill',
+  },
+  {
+    name: 'forgotten-term',
+    description: 'A replica restarts in term 0, so it can accept entries from a deposed leader.',
+    edits: [
+      {
+        file: 'src/raft/runtime/replica-host.ts',
+        find: 'await host.#resume(group);',
+        replace: 'await host.#resume({ ...group, hardState: { ...group.hardState, term: term(0) } });',
+      },
+      { file: 'src/raft/core/core-state.ts', find: 'if (this.log.lastTerm > this.term) {', replace: 'if (false) {' },
+    ],
+    nemeses: 'kill',
+  },
+  {
+    name: 'forgotten-entries',
+    description: 'At a restart, a replica drops the acknowledged entries that it does not know to be committed.',
+    edits: [
+      {
+        file: 'src/raft/runtime/resume.ts',
+        find: 'entries: recovered.entries,',
+        replace:
+          'entries: recovered.entries.filter((entry) => entry.index <= Math.max(recovered.hardState.commit, applied.index)),',
+      },
+    ],
+    nemeses: 'kill',
+  },
+  {
     name: 'idempotency-left-behind',
     description: 'Idempotency records stay behind in a copy or a split, so a retry after the move is applied again.',
     edits: [

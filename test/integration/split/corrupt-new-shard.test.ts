@@ -23,7 +23,11 @@ const findings = async () => unwrap(await cluster.settle(cluster.node('n1').admi
 async function startPlan(method: Method, shards: number, level?: number): Promise<void> {
   cluster = await SimCluster.healthy({ nodes: 3, shards: 1, ...(level && { level }) });
   for (const key of KEYS) await cluster.put('n1', key, key);
-  unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards, method, dry_run: false }, 8_000)));
+  unwrap(
+    await cluster.settle(
+      cluster.node('n1').admin.reshard({ shards, method: method === 'split' ? 'auto' : method, dry_run: false }, 8_000),
+    ),
+  );
 }
 
 /** Pauses a plan from one shard to four before s4 has got any slot. */

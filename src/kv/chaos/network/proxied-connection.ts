@@ -7,6 +7,9 @@ import { decodeHello, HandshakeReader } from '../../../raft/index.ts';
 import { BytePipe } from './byte-pipe.ts';
 import type { Direction, LinkConditions } from './links.ts';
 
+/** Called for each connection. Returns the function that sees the bytes that `from` sends after its handshake. */
+export type Tap = (from: string) => (bytes: Buffer) => void;
+
 export interface ProxiedPorts {
   /** The node behind this proxy. */
   readonly target: string;
@@ -14,6 +17,7 @@ export interface ProxiedPorts {
   readonly port: number;
   readonly conditions: (direction: Direction) => LinkConditions;
   readonly chance: () => number;
+  readonly tap: Tap;
   readonly closed: (connection: ProxiedConnection) => void;
 }
 
@@ -48,16 +52,21 @@ export class ProxiedConnection {
 
   #readHandshake(chunk: Buffer): void {
     this.#early.push(chunk);
+    let rest: Buffer;
     try {
       const handshake = this.#handshake.push(chunk);
       if (handshake === null) return;
       this.#from = decodeHello(handshake.body).node;
+      ({ rest } = handshake);
     } catch {
       // Not a peer handshake.
       this.end();
       return;
     }
     this.#join(this.#from);
+    const observe = this.#ports.tap(this.#from);
+    observe(rest);
+    this.#dialer.on('data', observe);
   }
 
   #join(from: string): void {

@@ -10,7 +10,7 @@ import {
   type Links,
   touches,
 } from './links.ts';
-import { ProxiedConnection } from './proxied-connection.ts';
+import { ProxiedConnection, type Tap } from './proxied-connection.ts';
 
 export interface ProxiedHost {
   readonly proxyPort: number;
@@ -19,6 +19,7 @@ export interface ProxiedHost {
 }
 
 const HOST = '127.0.0.1';
+const NO_TAP: Tap = () => () => undefined;
 
 export class ProxyLinks implements Links {
   readonly kind = 'proxy';
@@ -29,13 +30,15 @@ export class ProxyLinks implements Links {
   /** Node ID by host index. */
   readonly #occupants = new Map<number, string>();
   readonly #random: SeededRandom;
+  readonly #tap: Tap;
 
-  private constructor(random: SeededRandom) {
+  private constructor(random: SeededRandom, tap: Tap) {
+    this.#tap = tap;
     this.#random = random;
   }
 
-  static async open(hosts: readonly ProxiedHost[], random: SeededRandom): Promise<ProxyLinks> {
-    const links = new ProxyLinks(random);
+  static async open(hosts: readonly ProxiedHost[], random: SeededRandom, tap: Tap = NO_TAP): Promise<ProxyLinks> {
+    const links = new ProxyLinks(random, tap);
     try {
       for (const [index, host] of hosts.entries()) await links.#listen(index, host);
     } catch (error) {
@@ -59,6 +62,7 @@ export class ProxyLinks implements Links {
           port: peerPort,
           conditions: (direction) => this.#conditions.get(directionName(direction)) ?? HEALTHY,
           chance: () => this.#random.next(),
+          tap: this.#tap,
           closed: (connection) => this.#connections.delete(connection),
         }),
       );

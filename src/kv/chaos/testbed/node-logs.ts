@@ -13,6 +13,10 @@ export interface LogLine {
   readonly group?: string;
   readonly leader?: string;
   readonly term?: number;
+  readonly replica?: number;
+  readonly vote?: number;
+  readonly last_index?: number;
+  readonly last_term?: number;
 }
 
 export class NodeLogs {

@@ -2,6 +2,7 @@
 
 import type { SeededRandom } from '../../../seeded-random.ts';
 import type { Journal } from '../monitor/journal.ts';
+import { PromiseCheck } from '../monitor/promise-check.ts';
 import type { Links } from '../network/links.ts';
 import { NamespaceLinks } from '../network/namespace-links.ts';
 import { ProxyLinks } from '../network/proxy-links.ts';
@@ -54,6 +55,8 @@ export class Testbed {
   readonly damagedTables = new Set<string>();
   readonly snapshotLogBytes: number;
   readonly logs = new NodeLogs(() => this.cluster.nodes);
+  /** Sees messages only if the links are proxies. */
+  readonly promises: PromiseCheck;
   readonly #options: TestbedOptions;
   readonly #mutex = new Mutex();
   /** Nodes killed by the harness. */
@@ -70,6 +73,8 @@ export class Testbed {
     const { nodes, disks, faketime, scratch } = options;
     this.#options = options;
     this.#lastNodeNumber = nodes;
+    this.promises = new PromiseCheck(options.journal);
+    this.logs.listen((line) => this.promises.check(line));
     this.snapshotLogBytes = options.snapshotLogBytes;
     this.disks = disks === null ? null : new Disks(disks.kind, disks.sizeBytes);
     this.clocks = faketime === null ? null : new FakeClocks(faketime, scratch.path);
@@ -105,6 +110,8 @@ export class Testbed {
 
   async #place(ids: readonly string[]): Promise<readonly NodeAddresses[]> {
     await this.#links?.close();
+    // An earlier attempt to start the cluster has lost its files.
+    for (const id of ids) this.promises.beforeRestart(id, true);
     const places = await this.#openLinks(ids.length + this.#options.spareHosts);
     this.#hosts = new HostPool(places);
     for (const [index, id] of ids.entries()) this.#attach(id, index);
@@ -124,7 +131,7 @@ export class Testbed {
       proxyPort: ports[4 * i + 2]!,
       redis: ports[4 * i + 3]!,
     }));
-    this.#links = await ProxyLinks.open(places, this.#options.random.fork('links'));
+    this.#links = await ProxyLinks.open(places, this.#options.random.fork('links'), (from) => this.promises.tap(from));
     return places.map(({ http, peerPort, proxyPort, redis }) => ({
       http: `127.0.0.1:${http}`,
       peer: `127.0.0.1:${peerPort}`,
@@ -214,7 +221,10 @@ export class Testbed {
   /** Does nothing if the node is running. */
   start(id: string): void {
     const node = this.#node(id);
-    if (node?.process === null) this.cluster.startNode(node);
+    if (node?.process !== null) return;
+    this.logs.poll();
+    this.promises.beforeRestart(id, this.damaged.has(id));
+    this.cluster.startNode(node);
   }
 
   pause(id: string): void {
