@@ -17,7 +17,7 @@ async function runCycle(
   const held: boolean[] = [];
   let isFaulty = false;
   const nemeses = names.map((name) => ({
-    ...{ name, description: '', needs: [], isAimed: name.startsWith('aimed') },
+    ...{ name, description: '', needs: [], isAimed: name.startsWith('aimed'), isFirst: name === 'first' },
     async inject() {
       held.push(background.isHeld);
       isFaulty = true;
@@ -55,6 +55,10 @@ it('tries the variants that a guarantee needs before the others of their family'
   const needed = ['corrupt:log', 'corrupt:running', 'corrupt:state'];
   const { order } = await runCycle([...others, ...needed]);
   expect(order.slice(0, 3).sort()).toEqual(needed);
+});
+
+it('puts the opening fault before the aimed ones', async () => {
+  expect((await runCycle(['other', 'aimed', 'first'])).order).toEqual(['first', 'aimed', 'other']);
 });
 
 it('marks the fault that the end of the run cuts short', async () => {

@@ -78,7 +78,7 @@ export class FaultDriver<Context extends ClusterContext> {
   }
 
   /**
-   * The aimed faults come first, on a cluster in which nothing else changes. The others follow, while the background
+   * After the opening fault come the aimed ones, on a cluster in which nothing else changes. The others follow, while the background
    * drivers make their changes. They get their turn after `aimedMs` at the latest, and also fill the time until a change
    * has ended.
    */
@@ -92,7 +92,8 @@ export class FaultDriver<Context extends ClusterContext> {
       const isHeld = aimed !== undefined && (other === undefined || journal.now() < beganMs + aimedMs);
       for (const driver of background) driver.isHeld = isHeld;
       await sleep(random.between(INTERVAL_MS.min, INTERVAL_MS.max), signal);
-      const nemesis = isHeld && background.every(({ isIdle }) => isIdle) ? aimed : other;
+      const next = isHeld && background.every(({ isIdle }) => isIdle) ? aimed : other;
+      const nemesis = pending.find(({ isFirst }) => isFirst) ?? next;
       if (signal.aborted) break;
       if (nemesis === undefined) continue;
       pending.splice(pending.indexOf(nemesis), 1);

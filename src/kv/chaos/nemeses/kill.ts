@@ -26,5 +26,6 @@ const nemesis = (variant: string, description: string, count: (nodes: number) =>
 export const KILLS: readonly Nemesis[] = [
   nemesis('one', 'kill -9 of one node, then its restart', () => 1),
   nemesis('several', 'kill -9 of a majority of the nodes', (nodes) => Math.floor(nodes / 2) + 1),
-  nemesis('all', 'kill -9 of all nodes at once', (nodes) => nodes),
+  // It has every replica compared with its promises.
+  { ...nemesis('all', 'kill -9 of all nodes at once', (nodes) => nodes), isFirst: true },
 ];

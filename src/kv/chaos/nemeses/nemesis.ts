@@ -64,6 +64,8 @@ export interface Nemesis<Context = FaultContext> {
   readonly needs: readonly Capability[];
   /** True if it prepares a particular moment, or sends requests of its own. The background changes pause for it. */
   readonly isAimed?: boolean;
+  /** True if it opens each cycle of faults, so that even a short run has it. */
+  readonly isFirst?: boolean;
   /** The workload through which it sends its requests, if it is useless without them. */
   readonly workload?: 'plain' | 'retries';
   /** Returns null if there is no eligible target now. */
