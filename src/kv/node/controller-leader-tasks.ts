@@ -115,7 +115,7 @@ export class ControllerLeaderTasks {
     if (this.#plans !== null && this.#driverTerm !== replica.term) this.#stopDrivers();
     const machine = controllerMachineOf(replica);
     if (machine.map() !== null && this.#plans === null) this.#startDrivers(replica);
-    this.#plans?.replaceCorruptShard((node) => this.#options.losses.corruptReplicas(node));
+    this.#plans?.replaceCorruptShard((group, member) => this.#options.losses.isCorrupt(group, member));
     if (this.#busy) return;
     this.#busy = true;
     this.#reconcile(replica, machine).then(

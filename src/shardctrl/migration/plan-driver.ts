@@ -4,9 +4,8 @@
  * All progress is in the controller log, so a new leader can take over at any point.
  */
 
-import type { NodeId } from '../../raft/index.ts';
+import type { GroupId } from '../../raft/index.ts';
 import { type DriverOptions, LeaderScope, type Obstacle, type StallListener } from '../leader-scope.ts';
-import type { CorruptReplica } from '../membership/member-context.ts';
 import { activeLevel, FIRST_LEVEL, LEVEL_6 } from '../model/feature-level.ts';
 import {
   DRIVER_ENDED,
@@ -19,7 +18,7 @@ import {
   shardsAwaitingSplit,
   slotsToStart,
 } from '../model/plan.ts';
-import { groupOf, isFormed, shardName } from '../model/shard-map.ts';
+import { groupOf, isFormed, type ShardMember, shardName } from '../model/shard-map.ts';
 import { type MoveId, ShardUnavailable } from '../model/shard-port.ts';
 import { firstSlots, formatSlots, type SlotRanges } from '../model/slot-ranges.ts';
 import { batchSizesFor, packBatch } from '../planner/batch-packing.ts';
@@ -77,15 +76,13 @@ export class PlanDriver {
    * Replaces a new shard of the plan whose corrupt replicas cannot be rebuilt, unless it may own slots. A rebuild needs
    * a majority, and a shard that awaits its split cannot change its members at all. Call it periodically.
    */
-  replaceCorruptShard(corruptReplicas: (node: NodeId) => readonly CorruptReplica[]): void {
+  replaceCorruptShard(isCorrupt: (group: GroupId, member: ShardMember) => boolean): void {
     const state = this.#scope.controller.state();
     const [map, plan] = [state.map()!, state.runningPlan()];
     if (plan === null || this.#replacing || activeLevel(map) < LEVEL_6) return;
     for (const shard of map.shards) {
       if (shard.slots.length > 0 || !plan.newShards.some(({ id }) => id === shard.id)) continue;
-      const corrupt = shard.members.filter(({ node, replica }) =>
-        corruptReplicas(node).some((each) => each.group === shard.id && (each.replica ?? replica) === replica),
-      );
+      const corrupt = shard.members.filter((member) => isCorrupt(shard.id, member));
       if (corrupt.length < (isFormed(shard) ? shard.members.length / 2 : 1)) continue;
       const unfrozen = state.batches().flatMap(({ to, move }) => (to === shard.id ? move : []));
       if (unfrozen.some((move) => this.#runs.get(move)?.isUnfrozen !== true)) continue;

@@ -4,8 +4,8 @@
  * its connections are rejected.
  */
 import * as z from 'zod';
-import type { NodeId, ReplicaHost } from '../../../raft/index.ts';
-import { type CorruptReplica, isIdTaken, type UnfitReplica } from '../../../shardctrl/index.ts';
+import type { GroupId, NodeId, ReplicaHost } from '../../../raft/index.ts';
+import { type CorruptReplica, isIdTaken, type ShardMember, type UnfitReplica } from '../../../shardctrl/index.ts';
 import type { ShardMapCache } from '../map/shard-map-cache.ts';
 import type { MessageOf } from '../rpc/typed-rpc.ts';
 import { type Claim, claimsSchema, type IdClaims } from './id-claims.ts';
@@ -64,6 +64,11 @@ export class LossReports {
 
   corruptReplicas(node: NodeId): readonly CorruptReplica[] {
     return this.#reportOf(node)?.corrupt ?? [];
+  }
+
+  /** A report without a replica id comes from a log that is too corrupt to tell it. */
+  isCorrupt(group: GroupId, { node, replica }: ShardMember): boolean {
+    return this.corruptReplicas(node).some((each) => each.group === group && (each.replica ?? replica) === replica);
   }
 
   unfitReplicas(node: NodeId): readonly UnfitReplica[] {
