@@ -16,7 +16,7 @@ const LOOKUP_TIMEOUT_MS = 2_000;
 const BEARER = /^Bearer +(\S+)$/i;
 /**
  * A client whose token was replaced names its former token too, to keep using that token's leases and idempotency
- * records. The former token only proves who created them. It gives no rights, so it need not be valid any more.
+ * records. The former token gives no rights, so it need not be valid any more. See `#mayTakeOver`.
  */
 const ROTATED = /^Rotated +(\S+) +(\S+)$/i;
 
@@ -128,13 +128,28 @@ export class Authenticator implements AuthService {
       return new RequestCaller(this, origin, () => (settings === undefined ? ANONYMOUS : 'missing_token'), null, '');
     }
     const hash = hashToken(token);
-    const scope = idempotencyScope(tokenId(former === undefined ? hash : hashToken(former)));
-    const caller = (verify: Verifier, id: string | null = null) => new RequestCaller(this, origin, verify, id, scope);
+    const owner = former === undefined ? hash : hashToken(former);
+    const scope = idempotencyScope(tokenId(owner));
+    const mayUseScope = (principal: Principal): boolean => owner === hash || this.#mayTakeOver(principal, owner);
+    const caller = (verify: Verifier, id: string | null = null) =>
+      new RequestCaller(this, origin, verify, id, scope, mayUseScope);
     if (settings === undefined) return caller(() => ANONYMOUS);
     if (settings.findLocal(hash) !== undefined || !isGeneratedToken(token)) {
       return caller(() => settings.findLocal(hash) ?? 'invalid_token');
     }
     return caller(() => this.#verifyStored(hash, settings), tokenId(hash));
+  }
+
+  /**
+   * True if the principal has at least the roles of the former token. A token is often revoked because it has leaked, so
+   * its secret alone must not give its locks to the holder of any other token. If its roles are unknown or have all been
+   * deleted, only an administrator qualifies.
+   */
+  #mayTakeOver(principal: Principal, formerHash: string): boolean {
+    if (principal.allows('admin')) return true;
+    const { settings, cache } = this.#options;
+    const roles = settings?.findLocal(formerHash)?.roles ?? cache.lastRolesOf(formerHash) ?? [];
+    return roles.length > 0 && roles.every((role) => principal.roles.includes(role));
   }
 
   #verifyStored(hash: string, { cacheMs }: AuthSettings): Principal | Unverified {

@@ -1,5 +1,12 @@
 /** The sender of one request. Each check verifies the token again, because an upload or a watch can outlast it. */
-import type { AuditedResult, Caller, Principal, RequestOrigin, Requirement } from '../api/auth/access.ts';
+import {
+  type AuditedResult,
+  type Caller,
+  type Principal,
+  type RequestOrigin,
+  type Requirement,
+  TAKEOVER_DENIED,
+} from '../api/auth/access.ts';
 import type { AuditedWrite } from '../api/auth/audited-write.ts';
 import { type ApiError, type Failure, fail } from '../api/result.ts';
 import type { AuditLog, DenialReason } from './audit-log.ts';
@@ -31,12 +38,23 @@ export class RequestCaller implements Caller {
   readonly #origin: RequestOrigin;
   readonly #verify: Verifier;
   readonly #id: string | null;
+  readonly #mayUseScope: (principal: Principal) => boolean;
   /** What `#verify` returned when the request arrived. */
   readonly #initial: Principal | Unverified;
   #isAudited = false;
 
-  /** @param id identifies the token in the audit log, even if it is invalid */
-  constructor(shared: Shared, origin: RequestOrigin, verify: Verifier, id: string | null, idempotencyScope: string) {
+  /**
+   * @param id identifies the token in the audit log, even if it is invalid
+   * @param mayUseScope false if `idempotencyScope` is that of a former token which the principal may not take over
+   */
+  constructor(
+    shared: Shared,
+    origin: RequestOrigin,
+    verify: Verifier,
+    id: string | null,
+    idempotencyScope: string,
+    mayUseScope = (_: Principal) => true,
+  ) {
     const principal = verify();
     this.principal = typeof principal === 'string' ? null : principal;
     this.idempotencyScope = idempotencyScope;
@@ -44,18 +62,20 @@ export class RequestCaller implements Caller {
     this.#origin = origin;
     this.#verify = verify;
     this.#id = id;
+    this.#mayUseScope = mayUseScope;
     this.#initial = principal;
   }
 
-  /** True for a well-formed token that the cache cannot confirm. It may have been created a moment ago. */
+  /** True for a well-formed token that the cache cannot confirm. It, or its former token, may have been created a moment ago. */
   get mayBeNew(): boolean {
-    return this.#id !== null && this.principal === null && this.#initial !== 'expired_token';
+    if (this.#id === null) return false;
+    return this.principal === null ? this.#initial !== 'expired_token' : !this.#mayUseScope(this.principal);
   }
 
   /** Verifies the token again, after an attempt to refresh the cache. */
   afterLookup(refreshed: boolean): RequestCaller {
     const verify: Verifier = refreshed ? this.#verify : () => 'unverifiable';
-    return new RequestCaller(this.#shared, this.#origin, verify, this.#id, this.idempotencyScope);
+    return new RequestCaller(this.#shared, this.#origin, verify, this.#id, this.idempotencyScope, this.#mayUseScope);
   }
 
   check(requirements: readonly Requirement[]): Failure | null {
@@ -63,6 +83,7 @@ export class RequestCaller implements Caller {
     if (refusal !== null) return this.#deny('unverifiable', fail('unavailable', refusal));
     const principal = this.principal === null ? this.#initial : this.#verify();
     if (typeof principal === 'string') return this.#deny(principal, UNVERIFIED[principal]);
+    if (!this.#mayUseScope(principal)) return this.#deny('permission', TAKEOVER_DENIED);
     const unmet = requirements.find((required) => !principal.allows(required));
     return unmet === undefined ? null : this.#deny('permission', fail('permission_denied', describeUnmet(unmet)));
   }

@@ -4,6 +4,9 @@ import * as z from 'zod';
 /** Limit on the JSON of all roles and tokens, which every node fetches after a change. About 10,000 tokens. */
 export const MAX_ACCESS_BYTES = 2 * 1024 * 1024;
 
+/** Limit on the JSON of the former tokens, beyond which the oldest are forgotten. About 15,000 tokens. */
+export const MAX_FORMER_TOKEN_BYTES = 1024 * 1024;
+
 /** Built in from feature level 2 on. Release 0.3.0 did not reserve the name, so a stored role can shadow it. */
 export const BACKUP_ROLE = 'backup';
 
@@ -40,6 +43,13 @@ export const tokenSchema = z.object({
 export type StoredRole = z.output<typeof roleSchema>;
 export type StoredToken = z.output<typeof tokenSchema>;
 
+/** A token that was revoked or has expired. Its roles decide who may go on using its leases and idempotency keys. */
+export interface FormerToken {
+  readonly id: string;
+  readonly roles: readonly string[];
+  readonly removed_ms: number;
+}
+
 /** What an import does with a role or token. `kept` means that the cluster has a different one, and keeps that. */
 export type ImportOutcome = 'added' | 'unchanged' | 'replaced' | 'kept' | 'revoked' | 'expired';
 
@@ -48,6 +58,8 @@ export interface AccessTable {
   readonly version: string;
   readonly roles: readonly StoredRole[];
   readonly tokens: readonly StoredToken[];
+  /** Recorded from feature level 6 on. */
+  readonly formerTokens?: readonly FormerToken[];
 }
 
 /** The id derives from the secret, so that the audit log can name a token that is no longer stored. */

@@ -1,6 +1,13 @@
 /** Holds the controller's roles and tokens in memory and writes every change through to rows. */
 import { createHash } from 'node:crypto';
-import { type AccessTable, type StoredRole, type StoredToken, tokenId } from '../model/access.ts';
+import {
+  type AccessTable,
+  type FormerToken,
+  MAX_FORMER_TOKEN_BYTES,
+  type StoredRole,
+  type StoredToken,
+  tokenId,
+} from '../model/access.ts';
 import { type DigestedRows, RowKind } from './controller-rows.ts';
 import { hasRevocation, type RevocationRow, revocationPrefix, withRevocation } from './revocations.ts';
 
@@ -74,12 +81,15 @@ export class AccessState {
   readonly roles: NamedRows<StoredRole>;
   /** By id. */
   readonly tokens: NamedRows<StoredToken>;
+  /** By id. */
+  readonly formerTokens: NamedRows<FormerToken>;
   readonly revocations: NamedRows<RevocationRow>;
   #table: AccessTable | null = null;
 
   constructor(rows: DigestedRows) {
     this.roles = new NamedRows<StoredRole>(rows, RowKind.Role, ({ name }) => name);
     this.tokens = new NamedRows<StoredToken>(rows, RowKind.Token, ({ hash }) => tokenId(hash));
+    this.formerTokens = new NamedRows<FormerToken>(rows, RowKind.FormerToken, ({ id }) => id);
     this.revocations = new NamedRows<RevocationRow>(rows, RowKind.Revocations, ({ prefix }) => prefix);
   }
 
@@ -90,14 +100,30 @@ export class AccessState {
     return true;
   }
 
+  /** Keeps the roles of tokens that are being removed, and forgets the oldest of such tokens if there are too many. */
+  keepRoles(tokens: readonly StoredToken[], nowMs: number): void {
+    const { formerTokens } = this;
+    for (const { hash, roles } of tokens) formerTokens.put({ id: tokenId(hash), roles, removed_ms: nowMs });
+    const fits = (): boolean => formerTokens.bytesWith([]) <= MAX_FORMER_TOKEN_BYTES;
+    if (fits()) return;
+    for (const { id } of formerTokens.all().toSorted((a, b) => a.removed_ms - b.removed_ms)) {
+      formerTokens.delete(id);
+      if (fits()) return;
+    }
+  }
+
   /** Never misses a revocation, but may be true for another token. */
   wasRevoked(id: string): boolean {
     return hasRevocation(this.revocations.get(revocationPrefix(id)), id);
   }
 
   table(): AccessTable {
-    const content = { roles: this.roles.all(), tokens: this.tokens.all() };
-    if (this.#table?.roles !== content.roles || this.#table.tokens !== content.tokens) {
+    const content = { roles: this.roles.all(), tokens: this.tokens.all(), formerTokens: this.formerTokens.all() };
+    if (
+      this.#table?.roles !== content.roles ||
+      this.#table.tokens !== content.tokens ||
+      this.#table.formerTokens !== content.formerTokens
+    ) {
       this.#table = { version: createHash('sha256').update(JSON.stringify(content)).digest('hex'), ...content };
     }
     return this.#table;

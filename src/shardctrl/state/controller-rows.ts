@@ -14,6 +14,7 @@
  *          | 'O' name                     a role
  *          | 'K' id                       a token's hash, roles and expiry
  *          | 'X' prefix                   the revoked tokens whose ids have this prefix (revocations.ts)
+ *          | 'Q' id                       the roles of a revoked or expired token (feature level 6)
  *          | 'U'                          the newest completed backup, if any
  *          | 'Y' shard:u48                the shard's last verification (feature level 2)
  *          | 'S'                          cluster settings, if ever changed
@@ -43,6 +44,7 @@ export const RowKind = {
   Role: 0x4f,
   Token: 0x4b,
   Revocations: 0x58,
+  FormerToken: 0x51,
   LastBackup: 0x55,
   Verification: 0x59,
   Settings: 0x53,

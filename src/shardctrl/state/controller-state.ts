@@ -7,7 +7,7 @@ import {
   type StateRows,
   UnsupportedFormatError,
 } from '../../raft/index.ts';
-import type { StoredRole, StoredToken } from '../model/access.ts';
+import type { FormerToken, StoredRole, StoredToken } from '../model/access.ts';
 import { activeLevel, LEVEL_5, targetLevel } from '../model/feature-level.ts';
 import type { LastBackup } from '../model/last-backup.ts';
 import {
@@ -151,6 +151,9 @@ export class ControllerState {
         break;
       case RowKind.Token:
         this.access.tokens.load(value as StoredToken);
+        break;
+      case RowKind.FormerToken:
+        this.access.formerTokens.load(value as FormerToken);
         break;
       case RowKind.Revocations:
         this.access.revocations.load(value as RevocationRow);

@@ -1,11 +1,12 @@
 /**
  * Creates and revokes tokens, and presents them to every node. A valid token must never be called invalid. A revoked
  * one must not be accepted after the cache time, or after 2 s once the faults have ended, even though an export
- * from before the revocation is imported.
+ * from before the revocation is imported. A token may take over from another exactly if it has that token's roles.
  */
 
 import { type NewTokenView, QuorateError } from '../../../src/kv/client/index.ts';
 import type { SeededRandom } from '../../../src/seeded-random.ts';
+import { LEVEL_6 } from '../../../src/shardctrl/index.ts';
 import type { SimClock, SimScheduler } from '../../support/clock.ts';
 import { authSettings } from '../../support/sim-auth.ts';
 import type { SimHttp } from '../../support/sim-http.ts';
@@ -29,6 +30,8 @@ interface Options {
 interface Tracked extends NewTokenView {
   /** False from when the revocation is sent. */
   valid: boolean;
+  /** The cluster had feature level 6 when the token was created, and so keeps its roles after a revocation. */
+  readonly isRecorded: boolean;
   /** Set once it is acknowledged: until when each process may accept the token, on its own monotonic clock. */
   deadlines?: Map<SimClock | null, number>;
 }
@@ -36,6 +39,7 @@ interface Tracked extends NewTokenView {
 export class Tokens {
   readonly #options: Options;
   #tracked: Tracked[] = [];
+  #created = 0;
   #healed = false;
   /** True after the round that follows `finish`. */
   done = false;
@@ -52,8 +56,11 @@ export class Tokens {
     const client = http.client({ endpoints, timeoutMs: 1_500, direct: false, random: random.fork('client') });
     for (let last = false; !last;) {
       last = this.#healed;
-      const created = await this.#attempt(client.admin.createToken({ name: 'sim', roles: ['monitor'] }));
-      if (created !== null) this.#tracked = [...this.#tracked, { ...created, valid: true }].slice(-TOKENS_TRACKED);
+      const isRecorded = nodes.some(({ node }) => node !== null && node.maps.level >= LEVEL_6);
+      const roles = isRecorded && this.#created++ % 3 === 0 ? ['monitor', 'backup'] : ['monitor'];
+      const created = await this.#attempt(client.admin.createToken({ name: 'sim', roles }));
+      if (created !== null)
+        this.#tracked = [...this.#tracked, { ...created, valid: true, isRecorded }].slice(-TOKENS_TRACKED);
       this.#probeAll();
       await this.#sleep(PROBE_INTERVAL_MS);
       const token = this.#tracked.find(({ valid }) => valid);
@@ -102,8 +109,18 @@ export class Tokens {
     // A process that started after the revocation has no reason to accept the token at all.
     const overdue = token.deadlines !== undefined && clock.monotonicMs() > (token.deadlines.get(clock) ?? -1);
     const denial = (await node.auth.authenticate(`Bearer ${token.token}`, ORIGIN)).check(['monitor']);
+    const wasValid = token.valid;
     if (denial === null && overdue) failed(`tokens: ${id} still accepts the revoked token ${token.id}`);
-    if (denial !== null && denial.error.code !== 'unavailable' && token.valid) {
+    const heir = this.#tracked.findLast(({ valid }) => valid);
+    if (heir !== undefined && heir !== token) {
+      const caller = await node.auth.authenticate(`Rotated ${heir.token} ${token.token}`, ORIGIN);
+      const refusal = caller.check(['monitor']);
+      const mayFollow = token.roles.every((role) => heir.roles.includes(role));
+      if (refusal === null && !mayFollow) failed(`tokens: ${id} lets ${heir.id} take over from ${token.id}`);
+      if (refusal?.error.code === 'permission_denied' && mayFollow && token.isRecorded)
+        failed(`tokens: ${id} has forgotten the roles of ${token.id}`);
+    }
+    if (denial !== null && denial.error.code !== 'unavailable' && wasValid) {
       failed(`tokens: ${id} rejects the valid token ${token.id}: ${denial.error.detail}`);
     }
   }

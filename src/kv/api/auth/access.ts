@@ -1,7 +1,7 @@
 /** What routes require of their callers, and the access control that a node offers to its HTTP layer. */
 import type { KeyRange, KvRequest } from '../data/keys.ts';
 import { OP_TRAITS } from '../data/op-traits.ts';
-import type { ApiError, Failure } from '../result.ts';
+import { type ApiError, type Failure, fail } from '../result.ts';
 import type { Writer } from './audited-write.ts';
 
 /**
@@ -59,6 +59,12 @@ export const ANONYMOUS: Principal = {
   limits: {},
   allows: () => true,
 };
+
+/** The denial of a request with `Authorization: Rotated`. */
+export const TAKEOVER_DENIED = fail(
+  'permission_denied',
+  'the current token lacks a role of the former token, or the cluster does not know the roles of the former token',
+);
 
 /** Describes a request for the audit log. */
 export interface RequestOrigin {

@@ -12,7 +12,7 @@ import {
   tokenSchema,
   usesBuiltInBackupRole,
 } from '../../model/access.ts';
-import { LEVEL_2 } from '../../model/feature-level.ts';
+import { LEVEL_2, LEVEL_6 } from '../../model/feature-level.ts';
 import type { ControllerState } from '../controller-state.ts';
 import { defineCommand, type EntryContext, field } from './define.ts';
 import type { ControllerResult } from './result.ts';
@@ -48,9 +48,9 @@ function store(
   const fits = (): boolean => access.roles.bytesWith(roles) + access.tokens.bytesWith(tokens) <= MAX_ACCESS_BYTES;
   // Clocks that are set far ahead may be corrected later. Unless space is short, cluster time must agree as well.
   const nowMs = fits() ? Math.min(timestampMs, unixMs) : unixMs;
-  for (const token of access.tokens.all()) {
-    if (isExpiredToken(token, nowMs)) access.tokens.delete(tokenId(token.hash));
-  }
+  const expired = access.tokens.all().filter((token) => isExpiredToken(token, nowMs));
+  for (const { hash } of expired) access.tokens.delete(tokenId(hash));
+  if (state.level >= LEVEL_6) access.keepRoles(expired, timestampMs);
   if (!fits()) {
     return { kind: 'nothing', detail: `roles and tokens would exceed ${MAX_ACCESS_BYTES} bytes; delete unused ones` };
   }
@@ -123,6 +123,8 @@ export const deleteRole = defineCommand('delete_role', { name: field.name }, (st
   return { kind: 'ok' };
 });
 
-export const revokeToken = defineCommand('revoke_token', { id: field.name }, ({ access }, { id }) =>
-  access.revoke(id) ? { kind: 'ok' } : { kind: 'unknown_token' },
-);
+export const revokeToken = defineCommand('revoke_token', { id: field.name }, ({ access, level }, { id }, entry) => {
+  const token = access.tokens.get(id);
+  if (token !== undefined && level >= LEVEL_6) access.keepRoles([token], entry.timestampMs);
+  return access.revoke(id) ? { kind: 'ok' } : { kind: 'unknown_token' };
+});

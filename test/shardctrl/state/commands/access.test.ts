@@ -1,7 +1,13 @@
 /** The controller's storage of roles and tokens. */
 import { hash } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { MAX_ACCESS_BYTES, type StoredRole, type StoredToken } from '../../../../src/shardctrl/index.ts';
+import {
+  LEVEL_6,
+  MAX_ACCESS_BYTES,
+  MAX_FORMER_TOKEN_BYTES,
+  type StoredRole,
+  type StoredToken,
+} from '../../../../src/shardctrl/index.ts';
 import { hasRevocation, type RevocationRow, withRevocation } from '../../../../src/shardctrl/state/revocations.ts';
 import { MemoryController } from '../../support/memory-controller.ts';
 
@@ -71,4 +77,24 @@ it('forgets none of a million revocations, and takes few other tokens for revoke
   expect(revoked.every((id) => hasRevocation(row, id))).toBe(true);
   expect(ids('valid', 4_000).filter((id) => hasRevocation(row, id)).length).toBeLessThan(4_000 / 30);
   expect(row!.bits.length).toBeLessThanOrEqual(512);
+});
+
+it('keeps the roles of the newest removed tokens, from feature level 6 on', async () => {
+  const { controller, put } = await start();
+  const revoke = (digit: string) =>
+    controller.apply({ kind: 'revoke_token', id: digit.repeat(16) }, ++controller.nowMs);
+  const kept = () => controller.machine.access().formerTokens!.map(({ id }) => id[0]);
+  put([role('a')], [token('1', ['a'])]);
+  revoke('1');
+  expect(kept()).toEqual([]);
+  const incarnations = controller.map.nodes.map(({ incarnation }) => incarnation);
+  controller.apply({ kind: 'raise_level', level: LEVEL_6, incarnations });
+  controller.apply({ kind: 'activate_level', level: LEVEL_6 });
+  // The roles of each token take two fifths of the limit.
+  for (const digit of ['4', '2', '3']) {
+    put([], [token(digit, Array(Math.floor(MAX_FORMER_TOKEN_BYTES / 10)).fill('a'))]);
+    revoke(digit);
+  }
+  expect(kept()).toEqual(['2', '3']);
+  expect((await controller.reopened()).machine.access()).toEqual(controller.machine.access());
 });

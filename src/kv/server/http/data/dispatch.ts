@@ -1,5 +1,5 @@
 /** Matches a request to a data route, validates and authorizes it, and runs it, independently of sockets. */
-import type { Caller } from '../../../api/auth/access.ts';
+import { type Caller, TAKEOVER_DENIED } from '../../../api/auth/access.ts';
 import type { KvService } from '../../../api/index.ts';
 import { UNCOUNTED_BYTES, workOf } from '../../../api/limits/allowance.ts';
 import { MAX_JSON_BODY_BYTES } from '../../../api/limits/cluster-limits.ts';
@@ -27,6 +27,7 @@ import {
   KEY_PATH,
   KEY_PREFIX,
   LEASE_PATH,
+  LEASE_PREFIX,
   LOCK_PATH,
   LOCK_PREFIX,
   type RequestHead,
@@ -81,6 +82,9 @@ export function accept(
   valueBytes: number,
 ): Accepted | Rejection {
   const denial = caller.check(['keys']);
+  // The lease stays another token's, and its holder must learn at once that it is lost.
+  if (denial === TAKEOVER_DENIED && target.startsWith(LEASE_PREFIX))
+    return fail('lease_not_found', denial.error.detail);
   if (denial !== null) return denial;
   const match = resource.get(method);
   if (match === undefined) return methodNotAllowed(method, [...resource.keys()].join(', '));
