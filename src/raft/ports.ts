@@ -384,8 +384,11 @@ export interface StateEngines {
 
 /** A set of pinned rows, which stay in memory and up to date until `release`. The set can then be used again. */
 export interface RowPins {
-  /** Returns null if all rows are in memory, or else their load, which rejects if the engine is unreadable. */
-  add(keys: readonly Uint8Array[]): Promise<void> | null;
+  /**
+   * Returns null if all rows are in memory, or else their load, which rejects if the engine is unreadable.
+   * @param isWanted is asked when a row's turn comes. If it returns false, the load may end without the row.
+   */
+  add(keys: readonly Uint8Array[], isWanted?: () => boolean): Promise<void> | null;
   /**
    * Runs a query whose keys are not known in advance. Returns null if it completed. Otherwise it was aborted by an
    * exception at the first row that is not in memory: wait for the returned load, then try again.

@@ -60,6 +60,7 @@ export class Counters {
       await (random.chance(0.1) ? this.#list() : this.#get(random.pick(this.#counters)));
       if (random.chance(0.15)) await this.#checkExpiry();
       if (random.chance(0.3)) await this.#checkQuota();
+      if (random.chance(0.05)) await this.#checkReadLimit();
       this.open = 0;
       await new Promise<void>((resolve) => scheduler.after(random.between(0, 1_500), resolve));
     }
@@ -181,6 +182,27 @@ export class Counters {
     return 'rejected';
   }
 
+  /** A branch that gets too much must have no effect, and must not disturb the other branch. */
+  async #checkReadLimit(): Promise<void> {
+    const { random, failed } = this.#options;
+    const key = `read-limit/${this.#created++}`;
+    const post = (txn: object) => this.#send('/v1/txn?timeout=1500ms', JSON.stringify(txn), `k${this.#created++}`);
+    const stored = await post({ success: [{ op: 'put', key: `${key}/value`, value: 'v'.repeat(4_096) }] });
+    if (stored?.status !== 200) return;
+    const counter = random.pick([`${key}/count`, `{${key}/value}count`]);
+    const isRefused = random.chance(0.5);
+    const response = await post({
+      compare: [{ key: `${key}/value`, exists: isRefused }],
+      success: [{ op: 'incr', key: counter, by: 10 }, ...Array(170).fill({ op: 'get', key: `${key}/value` })],
+      failure: [{ op: 'incr', key: counter }],
+    });
+    if (response === null || response.status === 429 || response.status >= 500) return;
+    const read = await this.#send(`/v1/kv/${encodeURIComponent(counter)}?${QUERY}`);
+    const seen = `${response.status} ${read?.status === 200 ? read.body : 'none'}`;
+    if ((read?.status === 200 || read?.status === 404) && seen !== (isRefused ? '413 none' : '200 1'))
+      failed(`counters: ${counter}: a transaction with an oversized branch gave ${seen}`);
+  }
+
   async #get(counter: Counter): Promise<void> {
     const response = await this.#send(`/v1/kv/${counter.key}?${QUERY}`);
     if (response?.status === 200) this.#observe(counter, String(response.body));
@@ -204,13 +226,16 @@ export class Counters {
   }
 
   /** Resolves to null if no response arrives. */
-  async #send(target: string, body = ''): Promise<HttpResponse | null> {
+  async #send(target: string, body = '', idempotencyKey?: string): Promise<HttpResponse | null> {
     const { http, endpoints, random } = this.#options;
     const response = await http
       .send({
         method: body === '' ? 'GET' : 'POST',
         url: random.pick(endpoints) + target,
-        headers: { 'X-Quorate-Session': this.#sessionToken },
+        headers: {
+          'X-Quorate-Session': this.#sessionToken,
+          ...(idempotencyKey && { 'Idempotency-Key': idempotencyKey }),
+        },
         body: Buffer.from(body),
         timeoutMs: 2_000,
       })

@@ -19,8 +19,8 @@ export type StoredItem = Exclude<PageItem, { kind: 'removed' }>;
 
 /** Leaves room to count further without exceeding the safe integers. */
 const MAX_VERSION = 2 ** 52;
-/** Above the largest recorded result of a transaction, which has 1.6 MiB if JSON escapes all of its content types. */
-const MAX_IDEMPOTENCY_ROW_BYTES = 2 * 1024 * 1024;
+/** Above the largest recorded result of a transaction, which has 2.4 MiB if JSON escapes all of its content types. */
+const MAX_IDEMPOTENCY_ROW_BYTES = 3 * 1024 * 1024;
 
 const count = z.int().min(0);
 const written = { revision: count, version: count };

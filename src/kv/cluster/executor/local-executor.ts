@@ -36,6 +36,8 @@ const MAX_LOADING_READS = 65_536;
 export interface KeyReadWaiter extends ReadWaiter {
   /** `reason` is absent if Raft rejected the read. */
   rejected(reason?: Rejection): void;
+  /** False once `ready` will not look up the key, whose record then need not be loaded. */
+  isWanted?(): boolean;
 }
 
 /** Implemented by `Coordinator` in src/kv/data/txn, which this layer may not import. */
@@ -221,7 +223,7 @@ export class LocalExecutor {
         waiter.ready();
       });
     };
-    if (machine.load(key, loaded)) {
+    if (machine.load(key, loaded, () => waiter.isWanted?.() ?? true)) {
       this.cacheReads.miss++;
       this.#loading++;
     } else {

@@ -80,6 +80,10 @@ export class Attempt implements KeyWriteWaiter, KeyReadWaiter, WriteAttempt {
     this.owner.onUnknown(this);
   }
 
+  isWanted(): boolean {
+    return !this.operation.finished && !this.operation.batch?.overflow;
+  }
+
   ready(): void {
     this.owner.onReadReady(this);
   }

@@ -87,6 +87,7 @@ function get(options: ForwardServiceOptions, body: Buffer, reply: Reply, isFull?
   const replica = host.get(shard);
   if (replica?.halted !== false) return reply(encodeRejection('no_replica', null));
   executor.read(replica, key, maxStalenessMs, sessionIndex, {
+    isWanted: () => !isFull?.(),
     ready: () => {
       if (isFull?.()) return reply(encodeRejection('overloaded', null));
       const result = executor.lookup(replica, slotOfKey(key), key, request.knownRevision);

@@ -117,7 +117,7 @@ async function readLocalPart(
     }
     const readKeys = () => evaluate(options, replica, machine, part, keys, request);
     const { ranges } = part;
-    if (ranges === undefined) return machine.withRecords(part, readKeys);
+    if (ranges === undefined) return machine.withRecords(part, readKeys, request.knownRevisions);
     return inTurn((deadline) =>
       machine.withRecords(part, async () => {
         const read = readKeys();

@@ -243,8 +243,8 @@ export class KvStateMachine implements StateMachine {
   }
 
   /** Loads the record for `lookup`. See `loadRow`. */
-  load(key: Uint8Array, loaded: (error?: Error) => void): boolean {
-    return loadRow(this.#opened.rows, recordKey(key), loaded);
+  load(key: Uint8Array, loaded: (error?: Error) => void, isWanted?: () => boolean): boolean {
+    return loadRow(this.#opened.rows, recordKey(key), loaded, isWanted);
   }
 
   /** See `queryRows`. */
@@ -253,8 +253,8 @@ export class KvStateMachine implements StateMachine {
   }
 
   /** Runs `query` once the records of the part are in memory. */
-  withRecords<T>(part: TxnPart, query: () => T | Promise<T>): Promise<T> {
-    return withRecords(this.#opened, part, query);
+  withRecords<T>(part: TxnPart, query: () => T | Promise<T>, knownRevisions?: readonly number[]): Promise<T> {
+    return withRecords(this.#opened, part, query, knownRevisions);
   }
 
   /** Call from `withRecords`. Throws `CorruptStateError`. */

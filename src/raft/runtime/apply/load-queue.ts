@@ -8,6 +8,8 @@ const WINDOW_ROWS = 128;
 const WINDOW_BYTES = 8 * 1024 * 1024;
 
 export interface LoadListener<Row> {
+  /** Returns true if nobody needs the row any more, and then ends its load. */
+  dropIfUnwanted?(row: Row): boolean;
   loaded(row: Row, value: Buffer | null): void;
   failed(row: Row, error: unknown): void;
 }
@@ -33,7 +35,10 @@ export class LoadQueue<Row extends { readonly key: Uint8Array }> {
 
   #dispatch(): void {
     while (this.#queued.length > 0 && this.#inFlight < this.#window) {
-      const rows = this.#queued.splice(0, Math.min(ROWS_PER_CALL, this.#window));
+      const rows = this.#queued
+        .splice(0, Math.min(ROWS_PER_CALL, this.#window))
+        .filter((row) => !this.#listener.dropIfUnwanted?.(row));
+      if (rows.length === 0) continue;
       this.#inFlight += rows.length;
       void this.#load(rows);
     }

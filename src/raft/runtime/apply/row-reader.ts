@@ -35,7 +35,7 @@ interface PinnedRow extends HashedRow {
   /** The row is in a queue of the log. If a query asked for it earlier, it is in both, and the first load counts. */
   isForLog: boolean;
   /** Null unless the row is loading. */
-  waiters: { resolve(): void; reject(error: Error): void }[] | null;
+  waiters: { resolve(): void; reject(error: Error): void; isWanted: (() => boolean) | undefined }[] | null;
 }
 
 interface Queues {
@@ -70,6 +70,11 @@ export class RowReader implements RowLoader {
     this.#scope = cache.newScope();
     this.#buffered = buffered;
     const listener: LoadListener<PinnedRow> = {
+      dropIfUnwanted: (row) => {
+        if (row.isForLog || !row.waiters?.every(({ isWanted }) => isWanted?.() === false)) return false;
+        for (const { resolve } of this.#endLoad(row)) resolve();
+        return true;
+      },
       loaded: (row, value) => this.#loaded(row, value),
       failed: (row, error) => {
         if (row.waiters === null) return;
@@ -162,12 +167,13 @@ export class RowReader implements RowLoader {
 
   newPins(user: RowUser = 'query'): RowPins {
     const rows: PinnedRow[] = [];
-    const add = (keys: readonly Uint8Array[]): Promise<void> | null => {
+    const add = (keys: readonly Uint8Array[], isWanted?: () => boolean): Promise<void> | null => {
       const loads: Promise<void>[] = [];
       for (const key of keys) {
         const row = this.#acquire(key, user);
         rows.push(row);
-        if (row.waiters !== null) loads.push(new Promise((resolve, reject) => row.waiters!.push({ resolve, reject })));
+        if (row.waiters !== null)
+          loads.push(new Promise((resolve, reject) => row.waiters!.push({ resolve, reject, isWanted })));
       }
       return loads.length > 1 ? Promise.all(loads).then(() => undefined) : (loads[0] ?? null);
     };

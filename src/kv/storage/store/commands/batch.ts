@@ -10,7 +10,7 @@ import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.ts';
 import { memoize } from '../../../api/memoize.ts';
 import { COMMAND_HEAD_BYTES, COMMAND_VERSION, TAG_AT } from '../format/command-fields.ts';
 import { recordKey } from '../format/key-layout.ts';
-import { loadInSteps } from '../state/row-queries.ts';
+import { loadInSteps, stepsUpTo } from '../state/row-queries.ts';
 import type { StoreState } from '../state/store-state.ts';
 import { WRITES, WRITES_BY_TAG } from './apply-write.ts';
 import { type CommandDefinition, requiredLevel } from './definition.ts';
@@ -88,7 +88,7 @@ export const batch: CommandDefinition<BatchCommand, Batched> = {
   reads: (state, command) => (state.idempotencyFilter.isComplete ? recordKeysOf(command) : rowsOf(state, command)),
   load(state, command, pins) {
     const rows = rowsOf(state, command);
-    return state.rows.loader!.pin(rows) ? null : loadInSteps(command, () => rows, pins, MAX_BATCH_STORED_BYTES);
+    return state.rows.loader!.pin(rows) ? null : loadInSteps(pins, () => stepsUpTo(rows, MAX_BATCH_STORED_BYTES, pins));
   },
   apply(state, command) {
     const results: Batched['results'][number][] = [];

@@ -1,11 +1,19 @@
 /** Loads the rows of synchronous commands and queries, so that they do not block on the disk. */
 import type { RowPins, StateRows } from '../../../../raft/index.ts';
 
-/** Returns false if the row is in memory now. Otherwise loads it and keeps it there while `loaded` runs. */
-export function loadRow({ loader }: StateRows, key: Uint8Array, loaded: (error?: Error) => void): boolean {
+/**
+ * Returns false if the row is in memory now. Otherwise loads it and keeps it there while `loaded` runs.
+ * @param isWanted see `RowPins.add`
+ */
+export function loadRow(
+  { loader }: StateRows,
+  key: Uint8Array,
+  loaded: (error?: Error) => void,
+  isWanted?: () => boolean,
+): boolean {
   if (loader === undefined || loader.isCached(key)) return false;
   const pins = loader.newPins();
-  const load = pins.add([key]);
+  const load = pins.add([key], isWanted);
   if (load === null) pins.release();
   else void load.then(() => loaded(), loaded).then(pins.release);
   return load !== null;
@@ -27,28 +35,53 @@ export async function queryRows<T>({ loader }: StateRows, query: () => T): Promi
   }
 }
 
-/** How many rows `loadInSteps` loads between two checks of their size. */
+/** How many rows are loaded between two checks of their size. */
 export const ROWS_PER_LOAD = 64;
+/** The same for rows that are expected to be large. Five values of the default maximum size exceed a response. */
+const LARGE_ROWS_PER_LOAD = 5;
 
-const rowsInOrder = new WeakMap<object, readonly Buffer[]>();
+/** Yields each group of rows before it reads them, so that what it has read can decide whether it goes on. */
+export type RowSteps<Result = void> = Generator<readonly Buffer[], Result, void>;
+
+type IsLarge = (row: Buffer) => boolean;
+
+/** Returns the rows from `from` on that are loaded together. */
+export function nextStep(rows: readonly Buffer[], from: number, isLarge?: IsLarge, maxRows = ROWS_PER_LOAD): Buffer[] {
+  const step = rows.slice(from, from + maxRows);
+  let large = 0;
+  const last = isLarge ? step.findIndex((row) => isLarge(row) && ++large === LARGE_ROWS_PER_LOAD) : -1;
+  return last < 0 ? step : step.slice(0, last + 1);
+}
+
+/** Yields `rows` in order, and stops after the step in which their size exceeds `maxBytes`. */
+export function* stepsUpTo(rows: readonly Buffer[], maxBytes: number, pins: RowPins, isLarge?: IsLarge): RowSteps {
+  const endBytes = pins.totals().bytes + maxBytes;
+  for (let from = 0; from < rows.length && pins.totals().bytes <= endBytes;) {
+    const step = nextStep(rows, from, isLarge);
+    from += step.length;
+    yield step;
+  }
+}
+
+const stepsInProgress = new WeakMap<RowPins, RowSteps>();
 
 /**
- * Implements `load` for a command that stops reading once its rows exceed `maxBytes`. A small request can name a
- * thousand of the largest values, and the shard applies nothing while they load. So this loads no more than is needed.
- * @param list returns the rows in the order in which the command reads them.
+ * Implements `load` for a command that stops reading at a limit. A small request can name a thousand of the largest
+ * values, and the shard applies nothing while they load. So this loads no more than is needed.
  */
-export function loadInSteps(
-  command: object,
-  list: () => readonly Buffer[],
-  pins: RowPins,
-  maxBytes: number,
-): Promise<void> | null {
-  let pinned = pins.totals();
-  if (pinned.rows === 0) rowsInOrder.set(command, list());
-  const rows = rowsInOrder.get(command)!;
-  for (; pinned.rows < rows.length && pinned.bytes <= maxBytes; pinned = pins.totals()) {
-    const load = pins.add(rows.slice(pinned.rows, pinned.rows + ROWS_PER_LOAD));
+export function loadInSteps(pins: RowPins, start: () => RowSteps): Promise<void> | null {
+  if (pins.totals().rows === 0) stepsInProgress.set(pins, start());
+  const steps = stepsInProgress.get(pins)!;
+  for (let step = steps.next(); !step.done; step = steps.next()) {
+    const load = pins.add(step.value);
     if (load !== null) return load;
   }
   return null;
+}
+
+/** Returns the result of steps whose rows have been loaded already. */
+export function resultOf<Result>(steps: RowSteps<Result>): Result {
+  let step = steps.next();
+  while (!step.done) step = steps.next();
+  return step.value;
 }

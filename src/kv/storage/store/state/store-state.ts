@@ -111,15 +111,15 @@ export class StoreState {
     this.receipts = new Receipts(this.#migrationHash);
     this.handoffs = new Handoffs(this.#migrationHash);
     this.readOnly = new ReadOnlyTable(this.#migrationHash);
-    rows.loader?.expectLarge((row) => this.#mayBeLarge(row));
+    rows.loader?.expectLarge(this.mayBeLarge);
   }
 
   /** Estimates whether a row is large from its slot's totals, because the sizes of single rows are not in memory. */
-  #mayBeLarge(row: Uint8Array): boolean {
+  readonly mayBeLarge = (row: Uint8Array): boolean => {
     if (row[0] !== Table.Record) return false;
     const slot = slotOfKey(keyOfRecord(asBuffer(row)));
     return this.slots.bytes[slot]! > LARGE_RECORD_BYTES * Math.max(1, this.slots.keys[slot]!);
-  }
+  };
 
   /** Loads the state. Rejects with `CorruptStateError` or `UnsupportedFormatError`. */
   static async open(engine: StateEngine, rows: StateRows, options?: StoreOptions): Promise<StoreState> {

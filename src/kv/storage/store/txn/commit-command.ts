@@ -164,7 +164,13 @@ class Execution {
       return { shard, part, shifted, remote, vote };
     });
     const revision = this.#revision + member;
-    const result = conclude(txn, parts, positionsOf(parts.flatMap(({ remote }) => remote ?? [])), revision);
+    const result = conclude(
+      txn,
+      parts,
+      positionsOf(parts.flatMap(({ remote }) => remote ?? [])),
+      revision,
+      state.level,
+    );
     if (result.kind !== 'committed') return result;
     this.#branches[member] = result.succeeded;
     for (const { shard, shifted, remote } of parts) {

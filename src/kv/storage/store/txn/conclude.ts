@@ -1,6 +1,13 @@
 /** Combines the evaluations of a transaction's parts into its result. */
 import type { GroupId } from '../../../../raft/index.ts';
-import { intersectSlots, type LogPosition, shardName, subtractSlots } from '../../../../shardctrl/index.ts';
+import {
+  intersectSlots,
+  LEVEL_6,
+  type LogPosition,
+  NEWEST_LEVEL,
+  shardName,
+  subtractSlots,
+} from '../../../../shardctrl/index.ts';
 import { notANumberAt } from '../../../api/data/counter.ts';
 import type { RangeCompare, TxnOp, TxnRequest } from '../../../api/data/keys.ts';
 import { isRefusal } from '../../../api/data/op-traits.ts';
@@ -17,9 +24,13 @@ interface EvaluatedPart {
   readonly vote: Evaluation;
 }
 
-/** The size that counts towards the limits. The remaining fields are small, and their number is bounded. */
+/** The size of a result. The remaining fields are small, and their number is bounded. */
 export const resultBytes = (result: StepResult): number =>
   result.kind === 'found' ? Buffer.byteLength(result.base64, 'base64') + result.contentType.length : 0;
+
+/** The size that counts towards the limits on the values that a transaction reads. Below level 6, content types do too. */
+export const limitedBytes = (result: StepResult, level: number): number =>
+  resultBytes(result) - (result.kind === 'found' && level >= LEVEL_6 ? result.contentType.length : 0);
 
 /**
  * Returns the revision that all writes of the transaction share. Each vote carries its shard's counter, and the keys
@@ -63,12 +74,16 @@ export const allHold = ({ ranges = [] }: TxnRequest, parts: readonly EvaluatedPa
     ),
   );
 
-/** Chooses the branch and puts its results in request order. Returns `Invalid` if the branch must not be applied. */
+/**
+ * Chooses the branch and puts its results in request order. Returns `Invalid` if the branch must not be applied.
+ * @param level the shard's feature level. Required while an entry is applied, when all replicas must agree.
+ */
 export function conclude(
   txn: TxnRequest,
   parts: readonly EvaluatedPart[],
   positions: readonly LogPosition[],
   revision = commitRevision(parts),
+  level = NEWEST_LEVEL,
 ): Committed | Invalid {
   const succeeded = allHold(txn, parts);
   const branch = succeeded ? 'success' : 'failure';
@@ -85,7 +100,8 @@ export function conclude(
   const results = txn[branch].map((op) => byOp.get(op)!);
   const refusal = refusalIn(results, branch);
   if (refusal !== null) return refusal;
-  if (results.reduce((sum, result) => sum + resultBytes(result), 0) > maxBytes) return tooLarge(branch, maxBytes);
+  if (results.reduce((sum, result) => sum + limitedBytes(result, level), 0) > maxBytes)
+    return tooLarge(branch, maxBytes);
   return { kind: 'committed', succeeded, results, positions };
 }
 

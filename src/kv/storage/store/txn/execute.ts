@@ -7,7 +7,7 @@ import { slotOfKey } from '../../../../shardctrl/index.ts';
 import type { Compare, KvRecord, TxnOp } from '../../../api/data/keys.ts';
 import { entryKey } from '../../../api/data/log-keys.ts';
 import { isRefusal } from '../../../api/data/op-traits.ts';
-import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.ts';
+import { MAX_NARROW_TXN_KEYS, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.ts';
 import { entryKeysOf, entryTaken } from '../commands/append.ts';
 import { applyWrite, WRITES } from '../commands/apply-write.ts';
 import { type Conflict, IdempotencyHandle, idempotencyRows } from '../commands/idempotency.ts';
@@ -18,11 +18,12 @@ import { nameRange } from '../format/lock-ranges.ts';
 import { appendsOf, keysOf, keysOfOp, type LockKey, lockKey, lockName, writtenNames } from '../format/txn-keys.ts';
 import type { Committed, Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.ts';
 import { type Blocked, LOCKED } from '../format/types.ts';
-import { loadInSteps, ROWS_PER_LOAD } from '../state/row-queries.ts';
+import { loadInSteps, nextStep, ROWS_PER_LOAD, type RowSteps, stepsUpTo } from '../state/row-queries.ts';
 import type { StoreState } from '../state/store-state.ts';
-import { invalid, resultBytes } from './conclude.ts';
+import { invalid, limitedBytes } from './conclude.ts';
 import { DetachedKey, type DetachedRecords } from './detached-keys.ts';
 import type { Branch } from './members.ts';
+import { cutAtLimit, hasGets, neededKeys, stopsAtLimit, valueBytesMax } from './read-limit.ts';
 
 /** The result of a part that was not evaluated. `Committed` is the replayed result of an earlier request. */
 export type NotAdmitted = Blocked | Conflict | Committed | Invalid;
@@ -33,28 +34,42 @@ export const TOO_MUCH_STORED = invalid(
 );
 
 /** Lists the rows that any step of the part may read. */
-export function rowsOfPart(state: StoreState, part: TxnPart): Buffer[] {
+function rowsOfPart(state: StoreState, part: TxnPart): Buffer[] {
   const rows = [...part.compare, ...part.success, ...part.failure].flatMap(keysOfOp).map(recordKey);
   if (part.idempotency === null || rows.length === 0) return rows;
   return idempotencyRows(state, keysOf(part)[0]!.key, part.idempotency.key, rows);
 }
 
-/** Returns the distinct rows of a part in the order in which `admit` reads them. */
-function admittedRows(state: StoreState, part: TxnPart): Buffer[] {
-  const keys = keysOf(part);
-  const rows =
-    part.idempotency !== null && keys.length > 0 ? idempotencyRows(state, keys[0]!.key, part.idempotency.key) : [];
+/** Returns the rows of the part's idempotency record and of `keys`, in the order in which `admit` reads them. */
+export function admittedRows(state: StoreState, part: TxnPart, keys = keysOf(part)): Buffer[] {
+  const anchor = part.idempotency && keysOf(part)[0];
+  const rows = anchor ? idempotencyRows(state, anchor.key, part.idempotency!.key) : [];
   return [...rows, ...keys.map(({ key }) => recordKey(key))];
 }
 
-/** Loads the rows of a command that calls `admit`, and for a wide part no more than that will read. */
+/** Yields the rows of `keys`, and for a wide part no more than `admit` will read. */
+export function* admittedSteps(state: StoreState, part: TxnPart, keys: readonly LockKey[], pins: RowPins): RowSteps {
+  const rows = admittedRows(state, part, keys);
+  if (part.limitsStoredBytes) yield* stepsUpTo(rows, MAX_TXN_STORED_BYTES, pins);
+  else yield rows;
+}
+
+/** Loads the rows of a command that calls `admit` on its `neededPart`. */
 export const partLoading = {
-  reads: (state: StoreState, { part }: { readonly part: TxnPart }): Buffer[] =>
-    part.limitsStoredBytes ? admittedRows(state, part).slice(0, ROWS_PER_LOAD) : rowsOfPart(state, part),
-  load: (state: StoreState, { part }: { readonly part: TxnPart }, pins: RowPins): Promise<void> | null =>
-    part.limitsStoredBytes
-      ? loadInSteps(part, () => admittedRows(state, part), pins, MAX_TXN_STORED_BYTES)
-      : pins.add(rowsOfPart(state, part)),
+  reads(state: StoreState, { part }: { readonly part: TxnPart }): Buffer[] {
+    if (!hasGets(part))
+      return part.limitsStoredBytes ? nextStep(admittedRows(state, part), 0) : rowsOfPart(state, part);
+    const rows = rowsOfPart(state, part);
+    return nextStep(rows, 0, state.mayBeLarge, part.limitsStoredBytes ? ROWS_PER_LOAD : rows.length);
+  },
+  load(state: StoreState, { part }: { readonly part: TxnPart }, pins: RowPins): Promise<void> | null {
+    const mayCut = stopsAtLimit(state) && hasGets(part);
+    if (!mayCut && !part.limitsStoredBytes) return pins.add(rowsOfPart(state, part));
+    return loadInSteps(pins, function* () {
+      const needed = mayCut ? yield* cutAtLimit(state, part, state.clockMs) : part;
+      yield* admittedSteps(state, part, neededKeys(part, needed), pins);
+    });
+  },
 };
 
 /** Returns null if the part may run, after removing those of its keys that have expired. */
@@ -142,8 +157,8 @@ export function evaluate(state: StoreState, part: TxnPart, clockMs: number, copi
       // A refusal fails the branch, and each further append might read a large record.
       if (op.kind === 'append' && isRefusal(result))
         return results.concat(Array(ops.length - results.length).fill(result));
-      bytes += resultBytes(result);
-      if (bytes > MAX_TXN_RESULT_BYTES) return null;
+      bytes += limitedBytes(result, state.level);
+      if (bytes > valueBytesMax(state, part)) return null;
       results.push(result);
     }
     return appendsOf(part).length === 0 ? results : refuseOverwritten(ops, results);

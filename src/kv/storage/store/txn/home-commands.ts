@@ -17,7 +17,7 @@ import { readDecision, readHome, readId, writeDecision, writeId } from '../forma
 import { isEmpty, keysOf } from '../format/txn-keys.ts';
 import type { Committed, Decision, TxnId, TxnPart, Vote } from '../format/txn-types.ts';
 import type { StoreState } from '../state/store-state.ts';
-import { type NotAdmitted, partLoading, remember, rowsOfPart } from './execute.ts';
+import { admittedRows, type NotAdmitted, partLoading, remember } from './execute.ts';
 import { NO_SHIFT } from './members.ts';
 import { decodePart, readPart, writePart } from './part-codec.ts';
 import { commitPart, prepare } from './participant-commands.ts';
@@ -86,7 +86,7 @@ export const txnDecide = defineCommand<DecideCommand, Resolved>({
   }),
   reads(state, { id }) {
     const prepared = state.txns.prepared(id);
-    return prepared === undefined ? [] : rowsOfPart(state, decodePart(prepared.part));
+    return prepared === undefined ? [] : admittedRows(state, decodePart(prepared.part), prepared.keys);
   },
   apply(state, { id, decision, result }) {
     const { txns, rows } = state;

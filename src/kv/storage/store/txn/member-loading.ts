@@ -1,48 +1,64 @@
 /** Bounds the records that one entry of a shared commit loads. A few small requests can name gigabytes of them. */
 import type { RowPins } from '../../../../raft/index.ts';
+import { MAX_TXN_RESULT_BYTES } from '../../../api/limits/cluster-limits.ts';
 import { idempotencyRows } from '../commands/idempotency.ts';
 import { recordKey } from '../format/key-layout.ts';
 import { keysOfMembers } from '../format/txn-keys.ts';
 import type { Declined, MemberParts } from '../format/txn-types.ts';
-import { loadInSteps, ROWS_PER_LOAD } from '../state/row-queries.ts';
+import { loadInSteps, nextStep, stepsUpTo } from '../state/row-queries.ts';
 import type { StoreState } from '../state/store-state.ts';
+import { hasGets, stopsAtLimit } from './read-limit.ts';
 
 /** A record counts once for each member that names it, because each may read or rewrite it. */
 const MAX_STORED_BYTES = 16 * 1024 * 1024;
-/** The loader also counts idempotency records, and must not stop before `storedBytesCheck` does. */
-const MAX_LOADED_BYTES = 2 * MAX_STORED_BYTES;
 
 export const DEFERRED: Declined = { kind: 'deferred' };
 export const TOO_LARGE: Declined = { kind: 'too_large' };
 
-function rowsOf(state: StoreState, parts: MemberParts): Buffer[] {
-  const rows: Buffer[] = [];
+const returnsValues = (parts: MemberParts): boolean => parts.some((part) => part !== null && hasGets(part));
+
+/** A member that gets more than a response holds leaves early for a solo commit, which refuses it without reading on. */
+const storedBytesMax = (state: StoreState, parts: MemberParts): number =>
+  stopsAtLimit(state) && returnsValues(parts) ? MAX_TXN_RESULT_BYTES : MAX_STORED_BYTES;
+
+function rowsOf(state: StoreState, parts: MemberParts) {
+  const idempotency: Buffer[] = [];
+  const records: Buffer[] = [];
   const keys = keysOfMembers(parts);
   for (const [i, part] of parts.entries())
-    if (part?.idempotency) idempotencyRows(state, keys[i]![0]!.key, part.idempotency.key, rows);
+    if (part?.idempotency) idempotencyRows(state, keys[i]![0]!.key, part.idempotency.key, idempotency);
   for (const own of keys)
-    for (const { key, slot } of own) if (state.slots.control.serves(slot)) rows.push(recordKey(key));
-  return rows;
+    for (const { key, slot } of own) if (state.slots.control.serves(slot)) records.push(recordKey(key));
+  return { idempotency, records, isLarge: returnsValues(parts) ? state.mayBeLarge : undefined };
 }
 
 /** Implements `reads` and `load` for a command that calls `storedBytesCheck` on these parts. */
 export const memberLoading = <Command extends object>(
   partsOf: (state: StoreState, command: Command) => MemberParts,
 ) => ({
-  reads: (state: StoreState, command: Command) => rowsOf(state, partsOf(state, command)).slice(0, ROWS_PER_LOAD),
+  reads(state: StoreState, command: Command) {
+    const { idempotency, records, isLarge } = rowsOf(state, partsOf(state, command));
+    return nextStep([...idempotency, ...records], 0, isLarge);
+  },
   load: (state: StoreState, command: Command, pins: RowPins) =>
-    loadInSteps(command, () => rowsOf(state, partsOf(state, command)), pins, MAX_LOADED_BYTES),
+    loadInSteps(pins, function* () {
+      const parts = partsOf(state, command);
+      const { idempotency, records, isLarge } = rowsOf(state, parts);
+      yield* stepsUpTo(idempotency, MAX_STORED_BYTES, pins);
+      yield* stepsUpTo(records, storedBytesMax(state, parts), pins, isLarge);
+    }),
 });
 
 /** Returns null for each member whose records are loaded. The first member is never deferred, which ensures progress. */
 export function storedBytesCheck(state: StoreState, parts: MemberParts): (Declined | null)[] {
+  const maxBytes = storedBytesMax(state, parts);
   let bytes = 0;
   return keysOfMembers(parts).map((keys) => {
     const isFirst = bytes === 0;
     // The rows of slots that are not served differ between replicas, so they must not count.
     for (const { key, slot } of keys)
-      if (bytes <= MAX_STORED_BYTES && state.slots.control.serves(slot)) bytes += storedBytes(state, key);
-    if (bytes <= MAX_STORED_BYTES) return null;
+      if (bytes <= maxBytes && state.slots.control.serves(slot)) bytes += storedBytes(state, key);
+    if (bytes <= maxBytes) return null;
     return isFirst ? TOO_LARGE : DEFERRED;
   });
 }

@@ -7,13 +7,14 @@
 import { defineCommand } from '../commands/definition.ts';
 import { recordKey } from '../format/key-layout.ts';
 import { readCommit, readId, writeCommit, writeId } from '../format/txn-codec.ts';
-import { distinctKeys, keysOf } from '../format/txn-keys.ts';
+import { distinctKeys } from '../format/txn-keys.ts';
 import type { Decision, TxnId, TxnPart, Vote } from '../format/txn-types.ts';
 import type { StoreState } from '../state/store-state.ts';
 import type { Prepared } from '../state/txn-table.ts';
 import { admit, evaluate, type NotAdmitted, newEntriesOf, partLoading, write } from './execute.ts';
 import { branchesOf, membersOf } from './members.ts';
 import { encodePart, type Members, readNonEmptyPart, writePart } from './part-codec.ts';
+import { neededKeys, neededPart } from './read-limit.ts';
 
 interface PrepareCommand {
   readonly kind: 'txn_prepare';
@@ -38,11 +39,13 @@ interface FinishCommand {
  * The leader adds the tallies of the ranges to the vote afterwards.
  */
 export function prepare(state: StoreState, id: TxnId, part: TxnPart, entryIndex: number): Vote | NotAdmitted {
-  if (state.txns.prepared(id) === undefined) {
-    const named = keysOf(part);
-    const notAdmitted = admit(state, part, named);
+  const earlier = state.txns.prepared(id);
+  const needed = neededPart(state, part, earlier?.clockMs);
+  if (earlier === undefined) {
+    const named = neededKeys(part, needed);
+    const notAdmitted = admit(state, needed, named);
     if (notAdmitted !== null) return notAdmitted;
-    const keys = distinctKeys([...named, ...newEntriesOf(state, part)]);
+    const keys = distinctKeys([...named, ...newEntriesOf(state, needed)]);
     const { ranges = [] } = part;
     state.txns.lock(state.rows, {
       id,
@@ -55,7 +58,7 @@ export function prepare(state: StoreState, id: TxnId, part: TxnPart, entryIndex:
     for (const { key } of keys) state.recent.addKey('locked', key);
   }
   const { index, clockMs } = state.txns.prepared(id)!;
-  return { kind: 'voted', index, handoff: [...state.handoffs.vector], ...evaluate(state, part, clockMs) };
+  return { kind: 'voted', index, handoff: [...state.handoffs.vector], ...evaluate(state, needed, clockMs) };
 }
 
 /** Writes a prepared part, and records the commit in the history for the recovery from a lost majority. */
@@ -94,7 +97,7 @@ export const txnFinish = defineCommand<FinishCommand, { readonly kind: 'ok' }>({
     if (reader.remaining === 0) return { id, commit: null };
     return { id, commit: { prepareIndex: reader.count('index'), ...readCommit(reader) } };
   },
-  reads: ({ txns }, { id }) => txns.prepared(id)?.keys.map(({ key }) => recordKey(key)) ?? [],
+  reads: ({ txns }, { id, commit }) => (commit && txns.prepared(id)?.keys.map(({ key }) => recordKey(key))) ?? [],
   apply(state, { id, commit }) {
     const prepared = state.txns.prepared(id);
     if (prepared === undefined) return { kind: 'ok' };

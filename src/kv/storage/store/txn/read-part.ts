@@ -3,12 +3,13 @@
 import { expiresOf } from '../../../api/format/record-codec.ts';
 import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.ts';
 import { recordKey } from '../format/key-layout.ts';
-import type { LockKey } from '../format/txn-keys.ts';
+import { keysOf, type LockKey } from '../format/txn-keys.ts';
 import type { Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.ts';
 import { queryRecord, readRecord } from '../state/record-table.ts';
-import { queryRows } from '../state/row-queries.ts';
+import { loadInSteps, queryRows, type RowSteps, resultOf } from '../state/row-queries.ts';
 import type { StoreState } from '../state/store-state.ts';
-import { evaluate, getResult, type NotAdmitted, partLoading, replay, TOO_MUCH_STORED } from './execute.ts';
+import { admittedSteps, evaluate, getResult, type NotAdmitted, replay, TOO_MUCH_STORED } from './execute.ts';
+import { cutAtLimit } from './read-limit.ts';
 
 export interface ReadPart {
   readonly kind: 'read';
@@ -19,18 +20,23 @@ export interface ReadPart {
   readonly expiresMs: number;
 }
 
-/** Returns the result of `query`, which runs once the records of a part that only reads are in memory. */
-export async function withRecords<T>(state: StoreState, part: TxnPart, query: () => T | Promise<T>): Promise<T> {
+/** Returns the result of `query`, which runs once the records that `readPart` or `readKeys` needs are in memory. */
+export async function withRecords<T>(
+  state: StoreState,
+  part: TxnPart,
+  query: () => T | Promise<T>,
+  knownRevisions?: readonly number[],
+): Promise<T> {
   const { loader } = state.rows;
   const named = [...part.compare, ...part.success, ...part.failure];
   if (loader === undefined || named.every(({ key }) => loader.isCached(recordKey(key)))) return query();
   const pins = loader.newPins();
+  function* steps(): RowSteps {
+    const needed = yield* cutAtLimit(state, part, state.clockMs, knownRevisions);
+    yield* admittedSteps(state, part, keysOf(needed), pins);
+  }
   try {
-    let load = partLoading.load(state, { part }, pins);
-    while (load !== null) {
-      await load;
-      load = part.limitsStoredBytes ? partLoading.load(state, { part }, pins) : null;
-    }
+    for (let load = loadInSteps(pins, steps); load !== null; load = loadInSteps(pins, steps)) await load;
     return query();
   } finally {
     pins.release();
@@ -41,16 +47,17 @@ export async function withRecords<T>(state: StoreState, part: TxnPart, query: ()
 export function readPart(state: StoreState, part: TxnPart, keys: readonly LockKey[]): ReadPart | Invalid {
   // A locked key does not expire.
   const { clockMs } = (keys[0] && state.txns.locks.get(keys[0].name)) ?? state;
+  const needed = resultOf(cutAtLimit(state, part, clockMs));
   let storedBytes = 0;
   let expiresMs = 0;
-  for (const { key } of keys) {
+  for (const { key } of needed === part ? keys : keysOf(needed)) {
     const row = readRecord(state, key, recordKey(key));
     storedBytes += row?.length ?? 0;
     if (part.limitsStoredBytes && storedBytes > MAX_TXN_STORED_BYTES) return TOO_MUCH_STORED;
     const timeMs = row === undefined ? 0 : expiresOf(row);
     if (timeMs > clockMs && (expiresMs === 0 || timeMs < expiresMs)) expiresMs = timeMs;
   }
-  return { kind: 'read', vote: evaluate(state, part, clockMs), clockMs, expiresMs };
+  return { kind: 'read', vote: evaluate(state, needed, clockMs), clockMs, expiresMs };
 }
 
 /** Like `readPart` for one get per key, but omits the values that the reader has or does not need. */

@@ -10,7 +10,6 @@ import { eachSlot, LEVEL_3 } from '../../../../shardctrl/index.ts';
 import type { KeyRange } from '../../../api/data/keys.ts';
 import { defineCommand } from '../commands/definition.ts';
 import { slotsOfRange } from '../format/lock-ranges.ts';
-import { keysOf } from '../format/txn-keys.ts';
 import type { Declined, TxnPart } from '../format/txn-types.ts';
 import type { Blocked } from '../format/types.ts';
 import type { StoreState } from '../state/store-state.ts';
@@ -19,6 +18,7 @@ import { admit, evaluate, type NotAdmitted, partLoading, remember, write } from 
 import { TOO_LARGE } from './member-loading.ts';
 import { readNonEmptyPart, writePart } from './part-codec.ts';
 import { loadedRangeVote, rangesToLoad } from './range-votes.ts';
+import { neededKeys, neededPart } from './read-limit.ts';
 import { recordingObstacle, refute } from './refute.ts';
 
 interface TxnCommand {
@@ -38,26 +38,24 @@ export const txn = defineCommand<TxnCommand, NotAdmitted | Declined>({
   ...partLoading,
   readsRanges: ({ part }) => part.ranges && rangesToLoad(part),
   apply(state, { part, shard }) {
-    const keys = keysOf(part);
-    const notAdmitted = admit(state, part, keys) ?? (part.ranges ? unservedRange(state, part.ranges) : null);
+    const needed = neededPart(state, part);
+    const keys = neededKeys(part, needed);
+    const notAdmitted = admit(state, needed, keys) ?? (part.ranges ? unservedRange(state, part.ranges) : null);
     const mayRefute =
       notAdmitted?.kind === 'blocked' && state.level >= LEVEL_3 && recordingObstacle(state, part, keys[0]!) === null;
-    const refuted = mayRefute ? refute(state, part) : null;
+    const refuted = mayRefute ? refute(state, needed) : null;
     if (notAdmitted !== null && refuted === null) return notAdmitted;
-    let vote = refuted ?? evaluate(state, part, state.clockMs);
+    let vote = refuted ?? evaluate(state, needed, state.clockMs);
     if (vote.holds && part.ranges !== undefined) {
       const ranges = loadedRangeVote(state, part);
       if (ranges === null) return TOO_LARGE;
       vote = { ...vote, ranges };
     }
     const parts = [{ shard, part, vote }];
-    const result = conclude(part, parts, []);
+    const revision = commitRevision(parts);
+    const result = conclude(part, parts, [], revision, state.level);
     if (result.kind !== 'committed') return result;
-    write(
-      state,
-      { ops: result.succeeded ? part.success : part.failure, revision: commitRevision(parts) },
-      state.clockMs,
-    );
+    write(state, { ops: result.succeeded ? part.success : part.failure, revision }, state.clockMs);
     remember(state, part, keys[0]!, result);
     return result;
   },

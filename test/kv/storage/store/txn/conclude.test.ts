@@ -20,10 +20,10 @@ function concludeWith(txn: TxnPart, ...votes: Partial<Evaluation>[]) {
   return conclude(txn, parts, [[2, 7]]);
 }
 
-/** The result of a read whose value and content type have this size together. */
+/** The result of a read whose value has this size. */
 const readOf = (bytes: number): StepResult => ({
   kind: 'found',
-  base64: Buffer.alloc(bytes - 3).toString('base64'),
+  base64: Buffer.alloc(bytes).toString('base64'),
   contentType: 'a/b',
   revision: 1,
   version: 1,
