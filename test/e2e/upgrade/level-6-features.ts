@@ -10,9 +10,16 @@ async function setReadOnly({ admin }: QuorateClient, isReadOnly: boolean): Promi
   await admin.request('PUT /v1/read-only-prefixes', change);
 }
 
+/** Below level 6, the value's content type counts too, so this exceeds the limit of 64 KiB with an idempotency key. */
+async function readUpToLimit(client: QuorateClient): Promise<void> {
+  await client.put('{limit}value', Buffer.alloc(64 * 1024));
+  await client.txn().get('{limit}value').delete('{limit}other').commit().finally(() => client.delete('{limit}value'));
+}
+
 /** The replicas of `old` would stop at a log entry of level 6. */
 export async function expectLevel6Off(cluster: LocalCluster, { upgraded }: Mixed): Promise<void> {
   expect(await connectTo(cluster, upgraded).admin.upgradeStatus()).toMatchObject({ level: 5 });
+  await expect(readUpToLimit(connectTo(cluster, upgraded))).rejects.toMatchObject({ code: 'value_too_large' });
   await expect(setReadOnly(connectTo(cluster, upgraded), true)).rejects.toMatchObject({ code: 'upgrade_required' });
 }
 
@@ -20,6 +27,7 @@ export async function expectLevel6Off(cluster: LocalCluster, { upgraded }: Mixed
 export async function useLevel6Features(cluster: LocalCluster): Promise<void> {
   expect(await connectTo(cluster, cluster.nodes[0]!).admin.upgradeStatus()).toMatchObject({ level: 6 });
   const client = connectTo(cluster, cluster.nodes[0]!);
+  await readUpToLimit(client);
   await setReadOnly(client, true);
   await expect(client.put('mirrored/k', 'v')).rejects.toMatchObject({ code: 'read_only' });
   await setReadOnly(client, false);
