@@ -13,7 +13,12 @@ async function setReadOnly({ admin }: QuorateClient, isReadOnly: boolean): Promi
 /** Below level 6, the value's content type counts too, so this exceeds the limit of 64 KiB with an idempotency key. */
 async function readUpToLimit(client: QuorateClient): Promise<void> {
   await client.put('{limit}value', Buffer.alloc(64 * 1024));
-  await client.txn().get('{limit}value').delete('{limit}other').commit().finally(() => client.delete('{limit}value'));
+  await client
+    .txn()
+    .get('{limit}value')
+    .delete('{limit}other')
+    .commit()
+    .finally(() => client.delete('{limit}value'));
 }
 
 /** The replicas of `old` would stop at a log entry of level 6. */
