@@ -1,4 +1,4 @@
-/** The format of counters, signed 64-bit integers in decimal as for Redis's INCRBY, and their bounds. */
+/** The format of counters, signed 64-bit integers in decimal as for Redis's INCRBY, their bounds, and series of increments. */
 import type { BranchName, OperationPosition } from '../result.ts';
 
 export const INT64_PATTERN = /^(0|-?[1-9][0-9]{0,18})$/;
@@ -34,7 +34,7 @@ export function outOfRange(key: Uint8Array, sum: bigint, { min, max }: CounterBo
 }
 
 /** Returns the sum from a detail that `outOfRange` has begun. The key comes first, and can contain the same words. */
-export const sumOutOfRange = (detail: string): bigint => BigInt(/.*" would become (-?\d+),/s.exec(detail)![1]!);
+const sumOutOfRange = (detail: string): bigint => BigInt(/.*" would become (-?\d+),/s.exec(detail)![1]!);
 
 /** Returns the detail of a transaction's `not_a_number`. */
 export const notANumberAt = ({ branch, index }: OperationPosition): string =>
@@ -44,4 +44,61 @@ export const notANumberAt = ({ branch, index }: OperationPosition): string =>
 export function operationOfNotANumber(detail: string): OperationPosition | undefined {
   const [, branch, index] = /^(success|failure)\[(\d+)\]: the value or the sum/.exec(detail) ?? [];
   return branch === undefined ? undefined : { branch: branch as BranchName, index: Number(index) };
+}
+
+export interface Increment extends CounterBounds {
+  readonly by: bigint;
+}
+
+/** The first increment that cannot be applied. */
+interface IncrementFailure {
+  readonly index: number;
+  /** The detail of `out_of_range`, or null if the sum overflows. */
+  readonly excess: string | null;
+}
+
+const MIN = -(2n ** 63n);
+const MAX = 2n ** 63n - 1n;
+
+/**
+ * Returns an increment that is within its bounds exactly if all of `increments` succeed in turn. Returns null if they
+ * fail on every counter, or if their total is not a 64-bit integer.
+ *
+ * Each increment's result differs from the final value by a known amount. Its bounds, and those of a 64-bit integer, can
+ * therefore be expressed as bounds on the final value. A transaction then needs no read to increment a key repeatedly.
+ */
+export function combineIncrements(increments: readonly Increment[]): Increment | null {
+  // The values that the counter can have after the increments so far.
+  let [by, min, max] = [0n, MIN, MAX];
+  for (const increment of increments) {
+    const { min: lowest = MIN, max: highest = MAX } = increment;
+    by += increment.by;
+    min += increment.by;
+    max += increment.by;
+    if (min < lowest) min = lowest;
+    if (max > highest) max = highest;
+    if (min > max) return null;
+  }
+  return isInt64(by) ? { by, min, max } : null;
+}
+
+/**
+ * Finds out why a shard has refused the combination of `increments`.
+ * @param combinedBy the amount that was sent to the shard
+ * @param detail that of the shard's `out_of_range`
+ */
+export function findFailure(
+  key: Uint8Array,
+  increments: readonly Increment[],
+  combinedBy: bigint,
+  detail: string,
+): IncrementFailure {
+  let sum = sumOutOfRange(detail) - combinedBy;
+  for (const [index, increment] of increments.entries()) {
+    sum += increment.by;
+    const excess = outOfRange(key, sum, increment);
+    if (excess !== null || !isInt64(sum)) return { index, excess };
+  }
+  // Each increment fits, so their total is what has overflowed.
+  return { index: increments.length - 1, excess: null };
 }

@@ -1,7 +1,14 @@
 /** The keys that one run of a `transact` function has read, and the writes that it has buffered. */
-import { isBounded, isInt64, outOfRange, parseInt64 } from '../../api/data/counter.ts';
+import {
+  combineIncrements,
+  findFailure,
+  type Increment,
+  isBounded,
+  isInt64,
+  outOfRange,
+  parseInt64,
+} from '../../api/data/counter.ts';
 import { entryKey, positionOf } from '../../api/data/log-keys.ts';
-import { combineIncrements, findFailure, type Increment } from '../../api/data/repeated-increments.ts';
 import { MAX_TXN_KEYS } from '../../api/limits/cluster-limits.ts';
 import type { KeyModes } from '../calls/key-turns.ts';
 import type { ClientContext } from '../context.ts';

@@ -1,7 +1,12 @@
 /** Lets a branch of a transaction increment a key repeatedly, although the shards write each key only once. */
-import { notANumberAt, operationOfNotANumber } from '../../../api/data/counter.ts';
+import {
+  combineIncrements,
+  findFailure,
+  type Increment,
+  notANumberAt,
+  operationOfNotANumber,
+} from '../../../api/data/counter.ts';
 import type { IncrCommand, TxnOp } from '../../../api/data/keys.ts';
-import { combineIncrements, findFailure, type Increment } from '../../../api/data/repeated-increments.ts';
 import type { ApiError, KvOutcome, TxnOutcome, TxnRequest } from '../../../api/index.ts';
 import type { BranchName } from '../../../api/result.ts';
 
