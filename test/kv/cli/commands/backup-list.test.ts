@@ -119,3 +119,9 @@ test('shows the cluster of each backup, and suggests none, if several clusters s
   expect((await runInProcess(['backup', 'list', dir])).out).toMatch(/CLUSTER\n.* source-cluster\n/);
   expect((await runInProcess(['restore', dir])).err).toMatch(/of 2 clusters; choose one .*\n$/);
 });
+
+test('says that a continuous backup has lost its points, if only a base is left', async () => {
+  await backup('bases/1-0123456789abcdef');
+  expect((await runInProcess(['backup', 'list', dir])).err).toContain('points of this continuous backup are missing');
+  expect((await runInProcess(['backup', 'verify', dir])).err).toContain('has lost its restore points');
+});

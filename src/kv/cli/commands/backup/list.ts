@@ -53,7 +53,8 @@ export const backupListCommand = (yargs: Argv<GlobalOptions>) =>
       if (points?.catalog.entries.at(-1)?.chain.base === null)
         warn("the newest points await their full backup, or lack a file; see 'quorate backup verify'");
       for (const target of new Set(points ? [] : found.flatMap(({ location }) => targetOfBase(location) ?? [])))
-        info(`${printable(Buffer.from(target))} is a continuous backup; list it to see its restore points`);
+        if (target === storage.location) warn('the restore points of this continuous backup are missing');
+        else info(`${printable(Buffer.from(target))} is a continuous backup; list it to see its restore points`);
       if (points?.catalog.entries.some(({ chain, span }) => chain.base !== null && span === null))
         warn("some restore points are corrupt, and are not listed as restorable; see 'quorate backup verify'");
       const { readOwnerFile } = await import('../../../tools/backup/points/ownership.ts');

@@ -55,7 +55,7 @@ function findingLines(args: Arguments, counts: PrefixCounts, samples: Map<Findin
     ['added', exact ? `added${when || ' since'}` : 'added since, and kept without --exact'],
     ['expired', "skipped because the backup's value has expired"],
     ['leased', 'skipped because of a lease, then or now'],
-    ['conflict', 'skipped because of a write since the comparison'],
+    ['conflict', 'skipped because of a write since the restore first ran'],
   ];
   return titles.flatMap(([finding, title]) => {
     const [count, sample] = [counts[finding], samples.get(finding)];

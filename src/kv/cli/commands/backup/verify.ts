@@ -33,7 +33,8 @@ async function explainMissing(error: NoBackupError, storage: Storage, secret: Bu
     const unusable = plural(below.length, 'incomplete or unreadable one');
     return new BackupError(`${location} holds no complete backup, only ${unusable}; see 'quorate backup list'`);
   }
-  const holds = `${location} is not a backup, but holds ${plural(below.length, 'backup')} (see 'quorate backup list')`;
+  const problem = targetOfBase(newest.location) === location ? 'has lost its restore points' : 'is not a backup';
+  const holds = `${location} ${problem}, but holds ${plural(below.length, 'backup')} (see 'quorate backup list')`;
   if (clustersIn(below) > 1 && targetOfBase(newest.location) === undefined)
     return new BackupError(`${holds} of ${clustersIn(below)} clusters; choose one of the cluster that you need`);
   const newer = below.length - 1 - below.indexOf(newest);
