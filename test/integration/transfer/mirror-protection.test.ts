@@ -206,6 +206,7 @@ slowScenario('protects and promotes several mirrors separately, and rejects one 
   await promote(destination, B);
   expect([await codeAt(to, 'n1', 'PUT /v1/kv/b/1'), ...(await putCodes(to))]).toEqual(['ok', 'read_only']);
   const inner = checkpointKey(Buffer.from('a/b/'));
+  await destination.put(inner, '');
   const asInner = destination.txn().ifRevision(inner, (await destination.get(inner))!.revision);
   await expect(asInner.put(inner, '').put('a/b/k', 'v').commit()).rejects.toMatchObject(READ_ONLY);
 });

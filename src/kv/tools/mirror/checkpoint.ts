@@ -2,6 +2,8 @@
 import * as z from 'zod';
 import { hasPrefix } from '../../api/data/key-range.ts';
 import { checkpointKey, mirroredPrefixOf } from '../../api/data/mirror-keys.ts';
+import { quotedKey } from '../../api/text/key-json.ts';
+import { hasCode } from '../../client/errors.ts';
 import type { QuorateClient } from '../../client/index.ts';
 import { protectionOf, readProtections } from './protection.ts';
 
@@ -86,32 +88,93 @@ export function statusOf(checkpoint: Checkpoint, nowMs: number): MirrorStatus {
   };
 }
 
-interface ListedMirror {
+export interface ListedMirror {
   readonly prefix: Buffer;
   readonly checkpoint: Checkpoint;
   /** The id of the prefix's protection, or null if clients can write the prefix. */
   readonly protection: string | null;
 }
 
+export const overlap = (a: Buffer, b: Buffer): boolean => hasPrefix(a, b) || hasPrefix(b, a);
+
+export const namesOf = (mirrors: readonly { readonly prefix: Buffer }[]): string =>
+  mirrors.map(({ prefix }) => (prefix.length === 0 ? 'all keys' : quotedKey(prefix))).join(', ');
+
+/** True if a promotion has nothing left to do. */
+export const hasEnded = ({ checkpoint, protection }: ListedMirror): boolean =>
+  stateOf(checkpoint) === 'promoted' && protection === null;
+
+/** Returns the prefixes of all checkpoints, or of those that start with `granted` if the token may not list all. */
+async function storedPrefixes(destination: QuorateClient, granted: Buffer): Promise<Buffer[]> {
+  const list = (within: Buffer) =>
+    Array.fromAsync(destination.list({ prefix: checkpointKey(within), keysOnly: true, atomic: false }));
+  const keys = await list(Buffer.alloc(0)).catch((error: unknown) => {
+    if (!hasCode(error, 'permission_denied')) throw error;
+    return list(granted);
+  });
+  return keys.flatMap(({ key }) => mirroredPrefixOf(key) ?? []);
+}
+
 /**
- * Returns the mirrors whose prefixes start with `within`. A read-only prefix is among them even if somebody has deleted
- * its checkpoint, so that it can still be promoted.
+ * Returns the mirrors whose prefixes are wanted. A read-only prefix is among them even if somebody has deleted its
+ * checkpoint, so that it can still be promoted.
+ * @param granted the prefix that the command was given, to which its token may be limited
  */
-export async function listCheckpoints(destination: QuorateClient, within: Buffer): Promise<ListedMirror[]> {
+export async function readMirrors(
+  destination: QuorateClient,
+  granted: Buffer,
+  isWanted: (prefix: Buffer) => boolean,
+): Promise<ListedMirror[]> {
   const protections = await readProtections(destination);
   const found: ListedMirror[] = [];
-  for await (const { key } of destination.list({ prefix: checkpointKey(within), keysOnly: true, atomic: false })) {
-    const prefix = mirroredPrefixOf(key);
-    const stored = prefix && (await destination.get(key));
+  for (const prefix of (await storedPrefixes(destination, granted)).filter(isWanted)) {
+    const stored = await destination.get(checkpointKey(prefix));
     if (stored)
       found.push({ prefix, checkpoint: parseCheckpoint(stored.value), protection: protectionOf(protections, prefix) });
   }
   for (const { prefix: base64, id } of protections.prefixes) {
     const prefix = Buffer.from(base64, 'base64');
-    if (hasPrefix(prefix, within) && !found.some((other) => other.prefix.equals(prefix)))
+    if (isWanted(prefix) && !found.some((other) => other.prefix.equals(prefix)))
       found.push({ prefix, checkpoint: NEW_CHECKPOINT, protection: id });
   }
   return found;
+}
+
+/** A promoted mirror no longer describes its keys once a newer mirror overlaps it. */
+const withoutReplaced = (mirrors: readonly ListedMirror[]): ListedMirror[] =>
+  mirrors.filter(
+    (mirror) => !hasEnded(mirror) || !mirrors.some((other) => !hasEnded(other) && overlap(mirror.prefix, other.prefix)),
+  );
+
+/** Returns the mirrors whose prefixes start with `within`, except promoted ones that a newer mirror overlaps. */
+export async function listCheckpoints(destination: QuorateClient, within: Buffer): Promise<ListedMirror[]> {
+  const found = await readMirrors(destination, within, (prefix) => overlap(prefix, within));
+  return withoutReplaced(found).filter(({ prefix }) => hasPrefix(prefix, within));
+}
+
+/**
+ * Returns the mirror of exactly `prefix`, or all mirrors for the empty prefix. A promotion cannot be undone, so a
+ * shortened prefix must not select several.
+ * @throws Error if there is no such mirror
+ */
+export async function selectMirrors(destination: QuorateClient, prefix: Buffer): Promise<ListedMirror[]> {
+  const found = await listCheckpoints(destination, prefix);
+  if (prefix.length === 0) return found;
+  const named = found.filter((mirror) => mirror.prefix.equals(prefix));
+  if (named.length > 0) return named;
+  const others = namesOf(withoutReplaced(await readMirrors(destination, prefix, () => true)));
+  const advice = others === '' ? 'check --to' : `it has mirrors of ${others}`;
+  throw new Error(`the destination has no mirror of exactly ${quotedKey(prefix)}; ${advice}`);
+}
+
+/** A mirror that overlaps another could never run, but its checkpoint would stay in the status. */
+export async function requireNoOverlap(destination: QuorateClient, prefix: Buffer): Promise<void> {
+  const others = await readMirrors(destination, prefix, (other) => overlap(other, prefix) && !other.equals(prefix));
+  const names = namesOf(others.filter((other) => !hasEnded(other)));
+  if (names !== '')
+    throw new Error(
+      `the prefix overlaps the mirror of ${names}; check --prefix, or end that mirror with 'quorate mirror promote'`,
+    );
 }
 
 /** True if the copy counts as consistent, although the prefix has been writable since its last full copy began. */
@@ -129,5 +192,6 @@ export function listedStatusOf(
 
 /** Makes the mirror of `prefix` start a full copy, which overwrites or deletes whatever the destination has there. */
 export async function reset(destination: QuorateClient, prefix: Buffer): Promise<void> {
+  await requireNoOverlap(destination, prefix);
   await destination.putJson(checkpointKey(prefix), NEW_CHECKPOINT);
 }

@@ -2,12 +2,23 @@
  * Writes to a mirror's destination. Each transaction compares the checkpoint's revision, so a delayed request of a killed
  * or paused mirror has no effect. After any error, call `load()` before the next write. See docs/design/mirror.md.
  */
+import { hasPrefix } from '../../api/data/key-range.ts';
 import { checkpointKey, stagedKey } from '../../api/data/mirror-keys.ts';
 import { MAX_EXPIRES_AT_MS, MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.ts';
 import { hasCode } from '../../client/errors.ts';
 import { type QuorateClient, QuorateError } from '../../client/index.ts';
 import { type Change, type ChangeSet, decodeSet, encodeSet } from './change-set.ts';
-import { type Checkpoint, listCheckpoints, NEW_CHECKPOINT, type Progress, parseCheckpoint } from './checkpoint.ts';
+import {
+  type Checkpoint,
+  hasEnded,
+  NEW_CHECKPOINT,
+  namesOf,
+  overlap,
+  type Progress,
+  parseCheckpoint,
+  readMirrors,
+  selectMirrors,
+} from './checkpoint.ts';
 import { changeProtection, protectionOf, readProtections } from './protection.ts';
 
 /** With the checkpoint, a transaction of this many keys has no limit on the size of the values that it replaces. */
@@ -199,9 +210,27 @@ function ignoreConflict(error: unknown): void {
   if (!(error instanceof Conflict)) throw error;
 }
 
-/** Promotes the mirrors whose prefixes start with `within`. After an error, it can be repeated. */
-export async function promote(client: QuorateClient, within: Buffer): Promise<void> {
-  for (const { prefix } of await listCheckpoints(client, within)) {
+/** Deletes the checkpoints of earlier promotions within a mirror's prefix, which its own would bring back to the status. */
+async function deleteReplaced(client: QuorateClient, prefix: Buffer): Promise<void> {
+  const inner = await readMirrors(client, prefix, (other) => hasPrefix(other, prefix) && !other.equals(prefix));
+  for (const mirror of inner.filter(hasEnded)) await client.delete(checkpointKey(mirror.prefix));
+}
+
+async function requireWritable(client: QuorateClient, prefix: Buffer): Promise<void> {
+  const others = (await readProtections(client)).prefixes
+    .map((each) => ({ prefix: Buffer.from(each.prefix, 'base64') }))
+    .filter((other) => overlap(other.prefix, prefix));
+  if (others.length > 0)
+    throw new Error(`keys stay read-only for the mirror of ${namesOf(others)}; promote it to make them writable`);
+}
+
+/**
+ * Promotes the mirror of exactly `selected`, or all mirrors if it is empty. After an error, it can be repeated.
+ * @throws Error if there is no such mirror, or if another mirror keeps some of the keys read-only
+ */
+export async function promote(client: QuorateClient, selected: Buffer): Promise<void> {
+  for (const { prefix, checkpoint } of await selectMirrors(client, selected)) {
+    if (!checkpoint.promoted) await deleteReplaced(client, prefix);
     const destination = new Destination(client, prefix);
     for (let attempt = 1; ; attempt++) {
       try {
@@ -212,4 +241,5 @@ export async function promote(client: QuorateClient, within: Buffer): Promise<vo
       }
     }
   }
+  await requireWritable(client, selected);
 }

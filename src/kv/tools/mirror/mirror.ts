@@ -14,7 +14,7 @@ import { PinnedCut } from '../backup/create-backup.ts';
 import { positionsAfter, shardGoneBack } from '../backup/points/changes.ts';
 import { readClockOffset } from '../cluster-time.ts';
 import { inSets } from './change-set.ts';
-import { type MirrorStatus, statusOf } from './checkpoint.ts';
+import { type MirrorStatus, requireNoOverlap, statusOf } from './checkpoint.ts';
 import { comparePage } from './compare-page.ts';
 import { Destination } from './destination.ts';
 import { fromSource, originOf } from './error-origin.ts';
@@ -32,6 +32,7 @@ const REPEAT_WARNING_MS = 60_000;
 /** A reading of the destination's clock is repeated if it takes longer than this. */
 const CLOCK_SAMPLES = { maxMs: 200, count: 3 };
 const RESET_HINT = "to replace its keys with those of the source, run 'quorate mirror reset'";
+const SAME_CLUSTER = 'the source and the destination are the same cluster';
 const UNPROTECTED =
   "clients can write to the destination until its upgrade is complete; see 'quorate upgrade status' there";
 
@@ -116,7 +117,7 @@ export class Mirror {
       await pinned.release();
       this.#sourceId = pinned.cut.cluster_id;
     }
-    if (!(await destination.load())) await this.#requireEmpty();
+    if (!(await destination.load())) await this.#requireUnused();
     this.#hasConnected = true;
     const { promoted, owner } = destination.checkpoint;
     if (promoted) throw new Error('the destination has been promoted and may have newer writes; stop this mirror');
@@ -132,10 +133,11 @@ export class Mirror {
   }
 
   /** Otherwise, swapping the two clusters on the command line would delete the source's data. */
-  async #requireEmpty(): Promise<void> {
+  async #requireUnused(): Promise<void> {
     const { destination, prefix } = this.#options;
+    await requireNoOverlap(destination, prefix);
     for await (const { key } of destination.list({ prefix, keysOnly: true, atomic: false })) {
-      if (!isMirrorKey(key)) throw new Error(`the destination already has keys under this prefix; ${RESET_HINT}`);
+      if (!isMirrorKey(key)) throw this.#refusal('the destination already has keys under this prefix');
     }
   }
 
@@ -143,7 +145,13 @@ export class Mirror {
   #requireSource(clusterId: string): void {
     const { source = clusterId, cursor } = this.#destination.checkpoint;
     if (source !== clusterId || (cursor && !cursor.startsWith(cursorPrefixOf(clusterId))))
-      throw new Error(`the destination mirrors another cluster; ${RESET_HINT}`);
+      throw this.#refusal('the destination mirrors another cluster');
+  }
+
+  /** Advises a reset only if it can help. Equal ids alone are no reason to refuse: a copy of a cluster's disks has its id. */
+  #refusal(problem: string): Error {
+    const isSame = this.#options.destination.clusterId === this.#sourceId;
+    return new Error(`${problem}; ${isSame ? SAME_CLUSTER : RESET_HINT}`);
   }
 
   /** A mirror of a cluster into itself would copy its own writes forever. */
@@ -155,7 +163,7 @@ export class Mirror {
     });
     if (!atSource?.value.includes(id)) return;
     await destination.delete(key);
-    throw new Error('the source and the destination are the same cluster');
+    throw new Error(SAME_CLUSTER);
   }
 
   /** Alternates between points and pages of the full copy, so that the history cannot expire during a long copy. */

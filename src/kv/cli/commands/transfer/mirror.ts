@@ -1,7 +1,8 @@
 /** `quorate mirror`: replicates to another cluster, and manages the checkpoint there. */
 import type { Argv } from 'yargs';
 import { checkpointKey, isMirrorKey } from '../../../api/data/mirror-keys.ts';
-import type { QuorateClient } from '../../../client/index.ts';
+import { type QuorateClient, QuorateError } from '../../../client/index.ts';
+import type { ListedMirror } from '../../../tools/mirror/checkpoint.ts';
 import { originOf } from '../../../tools/mirror/error-origin.ts';
 import {
   booleanOption,
@@ -60,9 +61,8 @@ async function withDestination(args: MirrorArgs, use: (destination: QuorateClien
   });
 }
 
-async function printStatus(args: MirrorArgs, destination: QuorateClient, within: Buffer, maxLagMs?: number) {
-  const { listCheckpoints, listedStatusOf, mayHaveStrays } = await checkpoints();
-  const found = await listCheckpoints(destination, within);
+async function printStatus(args: MirrorArgs, found: readonly ListedMirror[], maxLagMs?: number) {
+  const { listedStatusOf, mayHaveStrays } = await checkpoints();
   if (found.length === 0) throw new CliError('the destination has no such mirror; check --to and --prefix');
   const mirrors = found.map((mirror) => {
     const { key, key_encoding } = keyFields(mirror.prefix);
@@ -98,9 +98,9 @@ async function countKeys(client: QuorateClient, prefix: Buffer): Promise<number>
   return keys;
 }
 
-async function promotionText(destination: QuorateClient, within: Buffer): Promise<string | null> {
-  const { listCheckpoints, statusOf } = await checkpoints();
-  const lines = (await listCheckpoints(destination, within)).flatMap(({ prefix, checkpoint }) => {
+async function promotionText(mirrors: readonly ListedMirror[]): Promise<string | null> {
+  const { statusOf } = await checkpoints();
+  const lines = mirrors.flatMap(({ prefix, checkpoint }) => {
     const { consistent, lag_ms: lagMs } = statusOf(checkpoint, Date.now());
     const state = consistent ? `is up to ${durationText(lagMs)} behind` : 'is not consistent';
     return checkpoint.promoted
@@ -130,7 +130,9 @@ const subcommands = (command: Argv<MirrorArgs>) =>
       (sub) => sub.option('max-lag', valueOption('Exit with 1 if the lag is above this, e.g. 1m')),
       (args) => {
         const maxLagMs = args['max-lag'] === undefined ? undefined : parseDuration('--max-lag', args['max-lag']);
-        return withDestination(args, (destination, prefix) => printStatus(args, destination, prefix, maxLagMs));
+        return withDestination(args, async (destination, prefix) =>
+          printStatus(args, await (await checkpoints()).listCheckpoints(destination, prefix), maxLagMs),
+        );
       },
     )
     .command(
@@ -139,15 +141,16 @@ const subcommands = (command: Argv<MirrorArgs>) =>
       (sub) => sub.option('yes', YES_OPTION),
       (args) =>
         withDestination(args, async (destination, prefix) => {
-          const { listCheckpoints, mayHaveStrays } = await checkpoints();
-          if ((await listCheckpoints(destination, prefix)).some(mayHaveStrays)) warn(STRAYS);
-          await confirmChange(destination, args.yes, () => promotionText(destination, prefix));
+          const { selectMirrors, mayHaveStrays } = await checkpoints();
+          const mirrors = await selectMirrors(destination, prefix);
+          if (mirrors.some(mayHaveStrays)) warn(STRAYS);
+          await confirmChange(destination, args.yes, () => promotionText(mirrors));
           const { promote } = await import('../../../tools/mirror/destination.ts');
           await promote(destination, prefix).catch((error: unknown) => {
-            warn(UNFINISHED);
+            if (error instanceof QuorateError) warn(UNFINISHED);
             throw error;
           });
-          await printStatus(args, destination, prefix);
+          await printStatus(args, await selectMirrors(destination, prefix));
         }),
     )
     .command(
@@ -156,14 +159,16 @@ const subcommands = (command: Argv<MirrorArgs>) =>
       (sub) => sub.option('yes', booleanOption('Confirm that keys at the destination may be deleted')),
       (args) =>
         withDestination(args, async (destination, prefix) => {
+          const { requireNoOverlap, reset, selectMirrors } = await checkpoints();
+          await requireNoOverlap(destination, prefix);
           if (!args.yes && !process.stdin.isTTY)
             throw new UsageError('the mirror will delete keys that the source lacks; confirm with --yes');
           await confirmChange(destination, args.yes, async () => {
             const keys = plural(await countKeys(destination, prefix), 'key');
             return `It will let a mirror overwrite or delete ${keys} ${scopeText(prefix)}.`;
           });
-          await (await checkpoints()).reset(destination, prefix);
-          await printStatus(args, destination, prefix);
+          await reset(destination, prefix);
+          await printStatus(args, await selectMirrors(destination, prefix));
         }),
     );
 
