@@ -282,6 +282,12 @@ it('works with a token for only the prefix and its checkpoint', { tags: ['slow']
     await expect(destination.delete('a/k')).rejects.toMatchObject(READ_ONLY);
     await promote(destination, A);
     expect(await destination.delete('a/k')).toBeTruthy();
+    const root = new TappedClient(to, { token: ROOT_TOKEN }).client;
+    await root.put(A, 'v');
+    await promote(destination, A);
+    expect(await root.delete(A)).toBeTruthy();
+    expect(await start({ destination: root, once: true }).ended).toBeUndefined();
+    await expect(promote(destination, A)).rejects.toThrow('stay read-only');
   }
   await from.settle(play(), 120_000);
 });

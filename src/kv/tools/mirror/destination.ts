@@ -222,6 +222,13 @@ async function requireWritable(client: QuorateClient, prefix: Buffer): Promise<v
     .filter((other) => overlap(other.prefix, prefix));
   if (others.length > 0)
     throw new Error(`keys stay read-only for the mirror of ${namesOf(others)}; promote it to make them writable`);
+  if (prefix.length === 0) return;
+  // A token that is limited to the prefix cannot see a wider mirror. A deletion whose condition never holds reveals one.
+  await client.delete(prefix, { ifMatch: String(Number.MAX_SAFE_INTEGER) }).catch((error: unknown) => {
+    if (hasCode(error, 'read_only'))
+      throw new Error('keys stay read-only for the mirror of a shorter prefix; promote it to make them writable');
+    if (!hasCode(error, 'precondition_failed') && !hasCode(error, 'permission_denied')) throw error;
+  });
 }
 
 /**
