@@ -14,7 +14,9 @@ export function cleanupSummary({ state, replicas, unreachable }: Cleanup): strin
   const running = replicas.length - retained.length;
   return [
     ...(running > 0 ? [`reclaiming space on ${plural(running, 'replica')}`] : []),
-    ...(state === 'done' ? ['space reclaimed'] : []),
+    ...(state === 'done'
+      ? [unreachable.length === 0 ? 'space reclaimed' : 'space reclaimed on the nodes that respond']
+      : []),
     ...(retained.length === 0 ? [] : [retainedText(retained)]),
     ...(unreachable.length === 0 ? [] : [`${unreachable.join(', ')} did not respond`]),
   ].join('; ');

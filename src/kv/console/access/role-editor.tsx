@@ -44,7 +44,7 @@ export function RoleEditor({ role, refresh, children }: RoleEditorProps) {
     const access = addedAccessToAll(form, base && formOf(base));
     if (
       access !== null &&
-      !confirm(`A grant has no prefix. Give the role ${form.name} ${access} access to all keys?`)
+      !confirm(`A grant has no prefix. Give the role "${form.name}" ${access} access to all keys?`)
     ) {
       throw new Error('Nothing was saved. Enter a prefix for each grant, or remove the grant.');
     }
