@@ -104,10 +104,10 @@ const launcher = await build({
   write: false,
 });
 
-/** The sources start their worker threads from `.ts` files. The names keep their length, and so the source maps stay right. */
+/** The sources start their worker threads from `.ts` files. In the bundle, all of them are in one folder. */
 const withBundledWorkers = ({ path, text }: OutputFile): Pick<OutputFile, 'path' | 'contents'> => ({
   path,
-  contents: Buffer.from(text.replaceAll('-worker.ts", import.meta.url', '-worker.js", import.meta.url')),
+  contents: Buffer.from(text.replaceAll(/"[\w./]+\/([\w-]+-worker)\.ts"(?=, import\.meta\.url)/g, '"./$1.js"')),
 });
 
 function replaceFiles(directory: string, files: readonly Pick<OutputFile, 'path' | 'contents'>[]): void {

@@ -67,7 +67,7 @@ export interface LevelEnginesOptions extends Partial<EngineSizes> {
   readonly indexBytes?: number;
   /** Called when an engine runs out of disk space. */
   readonly onFull?: () => void;
-  /** The script of the thread that checks transferred tables. Default: `table-check-worker.ts` beside this file. */
+  /** The script of the thread that checks transferred tables. Default: the one for a shard's rows. */
   readonly workerUrl?: URL;
 }
 
@@ -91,7 +91,7 @@ class LevelEngines implements StateEngines {
     const { cacheBytes = CACHE_BYTES, writeBufferBytes = SMALL_BUFFER_BYTES, memtableBytes } = options;
     this.#sizes = { cacheBytes, writeBufferBytes };
     this.#options = options;
-    this.#checker = new TableChecker(options.workerUrl ?? new URL('./table-check-worker.ts', import.meta.url));
+    this.#checker = new TableChecker(options.workerUrl ?? new URL('../store/table-check-worker.ts', import.meta.url));
     this.#writeBuffers = new WriteBuffers(writeBufferBytes, () => memtableBytes?.(this.#open.size) ?? Infinity);
   }
 
