@@ -79,7 +79,7 @@ export class RestorePoints {
       const cause = 'it is outside the restorable spans, because points are missing or were never written';
       const advice =
         before.span === null ? '' : `; for the last state before it, pass --at ${timeText(before.createdMs)}`;
-      throw new BackupError(this.#outside(atMs, cause).message + advice);
+      throw this.#outside(atMs, cause + advice);
     }
     return before;
   }
