@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { rawRequest } from '../../src/kv/chaos/support/raw-http.ts';
 import { RespClient } from '../../src/kv/chaos/support/resp-client.ts';
+import { runCli } from '../kv/cli/run-cli.ts';
 import { LocalCluster, until } from './support/local-cluster.ts';
 import { clusterForTest } from './support/test-cluster.ts';
 
@@ -50,4 +51,13 @@ it('accepts Redis connections as soon as it responds to a readiness probe', asyn
   const redis = await RespClient.connect(node.redis!);
   onTestFinished(() => redis.close());
   expect(await redis.call('ECHO', 'up')).toBe('up');
+});
+
+it('prints its version without loading the client', async () => {
+  const reports = mkdtempSync(join(tmpdir(), 'quorate-loaded-'));
+  onTestFinished(() => rmSync(reports, { recursive: true }));
+  await runCli(['--version'], { env: { NODE_V8_COVERAGE: reports } });
+  const files = filesLoaded(reports);
+  expect(files).toContainEqual(expect.stringContaining('yargs'));
+  expect(files.filter((url) => url.includes('axios'))).toEqual([]);
 });

@@ -1,7 +1,8 @@
 /** `quorate mirror`: replicates to another cluster, and manages the checkpoint there. */
 import type { Argv } from 'yargs';
 import { checkpointKey, isMirrorKey } from '../../../api/data/mirror-keys.ts';
-import { type QuorateClient, QuorateError } from '../../../client/index.ts';
+import { QuorateError } from '../../../client/errors.ts';
+import type { QuorateClient } from '../../../client/index.ts';
 import type { ListedMirror } from '../../../tools/mirror/checkpoint.ts';
 import { originOf } from '../../../tools/mirror/error-origin.ts';
 import {
