@@ -44,12 +44,14 @@ export class Role {
   readonly grants: readonly Grant[];
   readonly read: readonly KeyRange[];
   readonly readwrite: readonly KeyRange[];
+  readonly readLog: readonly KeyRange[];
   readonly limits: Limits;
 
   constructor(grants: readonly Grant[], limits: Limits = {}) {
     this.limits = limits;
     this.grants = grants;
     this.read = outermost(grants.map(rangeOfGrant));
+    this.readLog = this.read;
     this.readwrite = outermost(grants.filter(({ access }) => access === 'readwrite').map(rangeOfGrant));
   }
 }
@@ -96,6 +98,7 @@ export function describeUnmet(required: Requirement): string {
   if (required === 'writes') return 'the token may not write any key';
   if (required === 'backup') return 'this request needs the admin role or the built-in backup role';
   if (typeof required === 'string') return `this request needs the ${required} role`;
+  if (required.access === 'readLog') return 'the token may not read this log';
   const verb = required.access === 'read' ? 'read' : 'write';
   return Buffer.isBuffer(required.keys)
     ? `the token may not ${verb} the key ${JSON.stringify(required.keys.toString('utf8', 0, 100))}`

@@ -28,11 +28,16 @@ export interface Limits {
   readonly watches?: number;
 }
 
-/** A permission, or access to a key or to all of a range. */
-export type Requirement = Permission | 'writes' | { readonly access: Access; readonly keys: Buffer | KeyRange };
+/** What a request does with keys. */
+export type KeyUse = Access | 'readLog';
+
+/** A permission, or a use of a key or of all of a range. */
+export type Requirement = Permission | 'writes' | { readonly access: KeyUse; readonly keys: Buffer | KeyRange };
 
 export const toRead = (keys: Buffer | KeyRange): Requirement => ({ access: 'read', keys });
 export const toWrite = (keys: Buffer | KeyRange): Requirement => ({ access: 'readwrite', keys });
+/** Grants are prefixes, so a grant that covers the counter `LOG` also covers everything under `LOG/`. */
+export const toReadLog = (log: Buffer): Requirement => ({ access: 'readLog', keys: log });
 export const toRun = ({ kind, key }: KvRequest): Requirement => ({ access: OP_TRAITS[kind].access, keys: key });
 
 /** The holder of a token, with the rights that it had when it was looked up. */
