@@ -53,6 +53,17 @@ it.each([
   ]);
 });
 
+it('grants append through the CLI', () => {
+  expect(quorate('roles put auditor --append {audit}a --append {audit}b').stdout).toMatch(
+    /append +\{audit\}a.*append +\{audit\}b/s,
+  );
+  const { id, token } = JSON.parse(quorate('tokens create trail --roles auditor -o json').stdout);
+  onTestFinished(() => void quorate(`tokens revoke ${id}`));
+  expect(quorate('tokens whoami', token).stdout).toContain('append {audit}a');
+  expect(quorate('log append {audit}a paid', token).status).toBe(0);
+  expect(quorate('del {audit}a', token)).toMatchObject({ status: 1, stderr: expect.stringContaining('may not write') });
+});
+
 it('issues, uses and revokes a token, and audits that without revealing a secret', async () => {
   expect(quorate('roles put app --readwrite app/,').status).toBe(2);
   expect(quorate('roles put app --readwrite app/ --read a/ --read b/').stdout).toMatch(/a\/.*b\/.*readwrite +app\//s);

@@ -1,5 +1,5 @@
 /** Decides what a set of roles allows. Keys are compared as decoded bytes, whatever their encoding in a request. */
-import type { Grant, Limits, Principal, Requirement } from '../api/auth/access.ts';
+import { type Grant, type KeyUse, type Limits, type Principal, permits, type Requirement } from '../api/auth/access.ts';
 import { rangeOf } from '../api/data/key-range.ts';
 import type { KeyRange } from '../api/index.ts';
 
@@ -44,15 +44,19 @@ export class Role {
   readonly grants: readonly Grant[];
   readonly read: readonly KeyRange[];
   readonly readwrite: readonly KeyRange[];
+  readonly append: readonly KeyRange[];
   readonly readLog: readonly KeyRange[];
   readonly limits: Limits;
 
   constructor(grants: readonly Grant[], limits: Limits = {}) {
     this.limits = limits;
     this.grants = grants;
-    this.read = outermost(grants.map(rangeOfGrant));
-    this.readLog = this.read;
-    this.readwrite = outermost(grants.filter(({ access }) => access === 'readwrite').map(rangeOfGrant));
+    const rangesFor = (use: KeyUse): KeyRange[] =>
+      outermost(grants.filter(({ access }) => permits(access, use)).map(rangeOfGrant));
+    this.read = rangesFor('read');
+    this.readwrite = rangesFor('readwrite');
+    this.append = rangesFor('append');
+    this.readLog = rangesFor('readLog');
   }
 }
 
@@ -65,7 +69,8 @@ export function createPrincipal(
   const admin = identity.roles.includes('admin');
   const permissions = {
     authenticated: true,
-    keys: roles.some(({ grants }) => grants.length > 0),
+    grants: roles.some(({ grants }) => grants.length > 0),
+    keys: roles.some(({ read }) => read.length > 0),
     writes: roles.some(({ readwrite }) => readwrite.length > 0),
     monitor: admin || identity.roles.includes('monitor'),
     // Release 0.3.0 let users define a role of this name. Its tokens must not gain access to all data by an upgrade.
@@ -92,15 +97,20 @@ function lowestLimits(roles: readonly Role[]): Limits {
   return lowest;
 }
 
+const ACTIONS: Readonly<Record<KeyUse, string>> = {
+  read: 'read the key',
+  readwrite: 'write the key',
+  append: 'append to the log',
+  readLog: 'read the log',
+};
+
 /** Explains an unmet requirement. Mentions only what the caller has sent. */
 export function describeUnmet(required: Requirement): string {
-  if (required === 'keys') return 'the token has no access to keys';
+  if (required === 'keys' || required === 'grants') return 'the token has no access to keys';
   if (required === 'writes') return 'the token may not write any key';
   if (required === 'backup') return 'this request needs the admin role or the built-in backup role';
   if (typeof required === 'string') return `this request needs the ${required} role`;
-  if (required.access === 'readLog') return 'the token may not read this log';
-  const verb = required.access === 'read' ? 'read' : 'write';
   return Buffer.isBuffer(required.keys)
-    ? `the token may not ${verb} the key ${JSON.stringify(required.keys.toString('utf8', 0, 100))}`
-    : `the token may not ${verb} all of the requested keys; use a prefix that it is granted`;
+    ? `the token may not ${ACTIONS[required.access]} ${JSON.stringify(required.keys.toString('utf8', 0, 100))}`
+    : `the token may not ${required.access === 'read' ? 'read' : 'write'} all of the requested keys; use a prefix that it is granted`;
 }

@@ -114,6 +114,7 @@ const REPEATED: readonly string[] = [
   'remove',
   'read',
   'readwrite',
+  'append',
   'roles',
   ...SETTINGS.filter(({ kind }) => kind === 'list' || kind === 'map').map(({ path }) => flagName(path)),
 ];

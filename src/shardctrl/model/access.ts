@@ -19,7 +19,7 @@ const name = z.string().min(1).max(128);
 const grantSchema = z.object({
   prefix: z.string(),
   prefix_encoding: z.enum(['utf8', 'base64']).exactOptional(),
-  access: z.enum(['read', 'readwrite']),
+  access: z.enum(['read', 'readwrite', 'append']),
 });
 
 const limit = z.int().nonnegative().exactOptional();
@@ -42,6 +42,10 @@ export const tokenSchema = z.object({
 
 export type StoredRole = z.output<typeof roleSchema>;
 export type StoredToken = z.output<typeof tokenSchema>;
+
+/** The grant `append` needs feature level 6. Release 0.7.0 would take it for `read`, or fail to decode it. */
+export const hasAppendGrant = (roles: readonly StoredRole[]): boolean =>
+  roles.some(({ grants }) => grants.some(({ access }) => access === 'append'));
 
 /** A token that was revoked or has expired. Its roles decide who may go on using its leases and idempotency keys. */
 export interface FormerToken {

@@ -21,11 +21,14 @@ async function readUpToLimit(client: QuorateClient): Promise<void> {
     .finally(() => client.delete('{limit}value'));
 }
 
+const grantAppend = ({ admin }: QuorateClient) => admin.putRole('auditor', [{ prefix: '{audit}', access: 'append' }]);
+
 /** The replicas of `old` would stop at a log entry of level 6. */
 export async function expectLevel6Off(cluster: LocalCluster, { upgraded }: Mixed): Promise<void> {
   expect(await connectTo(cluster, upgraded).admin.upgradeStatus()).toMatchObject({ level: 5 });
   await expect(readUpToLimit(connectTo(cluster, upgraded))).rejects.toMatchObject({ code: 'value_too_large' });
   await expect(setReadOnly(connectTo(cluster, upgraded), true)).rejects.toMatchObject({ code: 'upgrade_required' });
+  await expect(grantAppend(connectTo(cluster, upgraded))).rejects.toMatchObject({ code: 'upgrade_required' });
 }
 
 /** Call this after finalizing. */
@@ -33,6 +36,8 @@ export async function useLevel6Features(cluster: LocalCluster): Promise<void> {
   expect(await connectTo(cluster, cluster.nodes[0]!).admin.upgradeStatus()).toMatchObject({ level: 6 });
   const client = connectTo(cluster, cluster.nodes[0]!);
   await readUpToLimit(client);
+  await grantAppend(client);
+  await client.admin.deleteRole('auditor');
   await setReadOnly(client, true);
   await expect(client.put('mirrored/k', 'v')).rejects.toMatchObject({ code: 'read_only' });
   await setReadOnly(client, false);

@@ -16,6 +16,7 @@ const TOKENS = {
   other: api.issue(['other']),
   reader: api.issue(['reader']),
   app: api.issue(['app']),
+  appender: api.issue(['appender']),
   monitor: api.issue(['monitor']),
   backup: api.issue(['backup']),
   admin: api.issue(['admin']),
@@ -25,7 +26,10 @@ const INVALID = ['none', 'malformed', 'expired', 'revoked'];
 const ADMINS = ['admin', 'root'];
 const ALLOWED = {
   public: Object.keys(TOKENS),
-  authenticated: ['roleless', 'other', 'reader', 'app', 'monitor', 'backup', ...ADMINS],
+  authenticated: ['roleless', 'other', 'reader', 'app', 'appender', 'monitor', 'backup', ...ADMINS],
+  grants: ['other', 'reader', 'app', 'appender', ...ADMINS],
+  append: ['app', 'appender', ...ADMINS],
+  readLog: ['reader', 'app', 'appender', ...ADMINS],
   keys: ['other', 'reader', 'app', ...ADMINS],
   read: ['reader', 'app', ...ADMINS],
   write: ['app', ...ADMINS],
@@ -48,7 +52,9 @@ const queryOf = (query: object): string =>
         ? `lease=${LEASE}`
         : '';
 
-function needsOf(method: string, path: string): keyof typeof ALLOWED {
+function needsOf(method: string, path: string, op: string | undefined): keyof typeof ALLOWED {
+  if (op === 'append') return 'append';
+  if (path.startsWith('/v1/logs') && method !== 'DELETE') return 'readLog';
   // A lease belongs to its token, so using it takes no grant.
   if (path.startsWith('/v1/leases')) return path.includes('{id}') ? 'keys' : 'writes';
   return method === 'GET' || method === 'HEAD' ? 'read' : 'write';
@@ -58,7 +64,7 @@ const endpoints = createEndpoints(api.admin.service, () => 0);
 const cases: { line: string; needs: keyof typeof ALLOWED; body?: object | undefined }[] = [
   ...DATA_ROUTES.map(({ name, method, path, query, op }) => ({
     line: `${method} ${path.replace(/\{(key|name)\}/, op ? 'app/%7Bk%7D' : 'app/k').replace('{id}', LEASE)}?${op ? `op=${op}` : queryOf(query)}`,
-    needs: needsOf(method, path),
+    needs: needsOf(method, path, op),
     body: BODIES[name],
   })),
   ...endpoints.map(({ method, path, permission }) => ({
@@ -73,7 +79,7 @@ const cases: { line: string; needs: keyof typeof ALLOWED; body?: object | undefi
   { line: 'GET /no/such/path', needs: 'authenticated' },
   { line: 'GET /livez/../v1/cluster', needs: 'authenticated' },
   { line: 'PATCH /v1/cluster', needs: 'authenticated' },
-  { line: 'GET /v1/kv/%zz?unknown', needs: 'keys' },
+  { line: 'GET /v1/kv/%zz?unknown', needs: 'grants' },
 ];
 
 const spies = (['execute', 'transact', 'list', 'deleteRange', 'watch'] as const).map((name) => vi.spyOn(api.kv, name));

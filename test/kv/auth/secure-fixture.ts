@@ -11,6 +11,7 @@ import { ApiFixture } from '../server/http/api-fixture.ts';
 const ROLES = [
   { name: 'app', grants: [{ prefix: 'app/', access: 'readwrite' }] },
   { name: 'reader', grants: [{ prefix: 'app/', access: 'read' }] },
+  { name: 'appender', grants: [{ prefix: 'app/', access: 'append' }] },
   { name: 'other', grants: [{ prefix: 'other/', access: 'readwrite' }] },
 ] as const;
 

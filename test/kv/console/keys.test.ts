@@ -129,11 +129,13 @@ describe('grants', () => {
     { prefix: 'b/', access: 'read' },
     { prefix: 'a/own/', access: 'readwrite' },
     { prefix: 'a/', access: 'read' },
+    { prefix: '{log}', access: 'append' },
   ] as const;
 
   it.each([
     ['read', 'a/x', true],
     ['read', 'a', false],
+    ['read', '{log}', false],
     ['readwrite', 'a/x', false],
     ['readwrite', 'a/own/x', true],
   ] as const)('allow %s on %s: %s', (access, key, expected) => {

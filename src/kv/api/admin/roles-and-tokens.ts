@@ -1,5 +1,6 @@
 /** Routes that manage roles and tokens, and describe the caller. */
 import * as z from 'zod';
+import { ACCESS_KINDS } from '../auth/access.ts';
 import { idOfHash } from '../auth/token.ts';
 import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../limits/cluster-limits.ts';
 import { decodeText } from '../text/base64.ts';
@@ -19,7 +20,7 @@ const grant = named(
     .strictObject({
       prefix: z.string().describe('The empty prefix covers all keys'),
       prefix_encoding: keyEncoding.exactOptional(),
-      access: z.enum(['read', 'readwrite']),
+      access: z.enum(ACCESS_KINDS).describe('`append` allows only appending to logs and reading them'),
     })
     .refine(
       ({ prefix, prefix_encoding }) => (decodeText(prefix, prefix_encoding)?.length ?? Infinity) <= MAX_KEY_BYTES,

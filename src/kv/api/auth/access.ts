@@ -1,17 +1,22 @@
 /** What routes require of their callers, and the access control that a node offers to its HTTP layer. */
 import type { KeyRange, KvRequest } from '../data/keys.ts';
+import { logOf } from '../data/log-keys.ts';
 import { OP_TRAITS } from '../data/op-traits.ts';
 import { type ApiError, type Failure, fail } from '../result.ts';
 import type { Writer } from './audited-write.ts';
 
 /**
- * `authenticated` is any valid token, `keys` one with at least one grant, and `writes` one that may write some key.
+ * `authenticated` is any valid token, `keys` one that may read some key, and `writes` one that may write some key.
+ * `grants` is a token with any grant, which may be only `append`.
  * `monitor` routes change nothing and reveal no keys. `backup` routes export all data, but change no key.
  * The `admin` role has every permission.
  */
 export type Permission = 'authenticated' | 'keys' | 'monitor' | 'backup' | 'admin';
 
-export type Access = 'read' | 'readwrite';
+export const ACCESS_KINDS = ['read', 'readwrite', 'append'] as const;
+
+/** `append` allows appending to logs and reading them as logs. It gives no access to ordinary keys. */
+export type Access = (typeof ACCESS_KINDS)[number];
 
 export interface Grant {
   readonly prefix: string;
@@ -31,14 +36,35 @@ export interface Limits {
 /** What a request does with keys. */
 export type KeyUse = Access | 'readLog';
 
+const USES: Readonly<Record<Access, readonly KeyUse[]>> = {
+  read: ['read', 'readLog'],
+  readwrite: ['read', 'readwrite', 'append', 'readLog'],
+  append: ['append', 'readLog'],
+};
+
+/** True if a grant with this access allows the use. A grant need not allow reading, so never assume that it does. */
+export const permits = (access: Access, use: KeyUse): boolean => USES[access].includes(use);
+
 /** A permission, or a use of a key or of all of a range. */
-export type Requirement = Permission | 'writes' | { readonly access: KeyUse; readonly keys: Buffer | KeyRange };
+export type Requirement =
+  Permission | 'writes' | 'grants' | { readonly access: KeyUse; readonly keys: Buffer | KeyRange };
 
 export const toRead = (keys: Buffer | KeyRange): Requirement => ({ access: 'read', keys });
 export const toWrite = (keys: Buffer | KeyRange): Requirement => ({ access: 'readwrite', keys });
 /** Grants are prefixes, so a grant that covers the counter `LOG` also covers everything under `LOG/`. */
 export const toReadLog = (log: Buffer): Requirement => ({ access: 'readLog', keys: log });
-export const toRun = ({ kind, key }: KvRequest): Requirement => ({ access: OP_TRAITS[kind].access, keys: key });
+
+const CONSUMERS = '/.consumers';
+
+/**
+ * An append increments the key that it names, and creates a key below it. If that name lies inside another log, this
+ * would change an entry or a consumer, or create a consumer that blocks trimming, so it takes full write access.
+ */
+export const toAppend = (log: Buffer): Requirement =>
+  logOf(log) !== null || log.includes(CONSUMERS) ? toWrite(log) : { access: 'append', keys: log };
+
+export const toRun = ({ kind, key }: KvRequest): Requirement =>
+  OP_TRAITS[kind].access === 'append' ? toAppend(key) : { access: OP_TRAITS[kind].access, keys: key };
 
 /** The holder of a token, with the rights that it had when it was looked up. */
 export interface Principal {

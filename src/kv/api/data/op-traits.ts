@@ -23,7 +23,7 @@ export const OP_NAMES = Object.keys(OP_METHODS)
 
 interface OpTraits {
   /** The access to the key that the caller needs. */
-  readonly access: 'read' | 'readwrite';
+  readonly access: 'read' | 'readwrite' | 'append';
   /** The result depends on the stored value. Otherwise, a shared commit may evaluate it on a record without a value. */
   readonly readsValue: boolean;
   /** The key becomes a member of the lease that the operation's `lease` field names. */
@@ -38,7 +38,7 @@ export const OP_TRAITS: Record<TxnOp['kind'], OpTraits> = {
   delete: { access: 'readwrite', readsValue: false, joinsLease: false, isLock: false },
   incr: { access: 'readwrite', readsValue: true, joinsLease: false, isLock: false },
   touch: { access: 'readwrite', readsValue: false, joinsLease: false, isLock: false },
-  append: { access: 'readwrite', readsValue: true, joinsLease: false, isLock: false },
+  append: { access: 'append', readsValue: true, joinsLease: false, isLock: false },
   splice: { access: 'readwrite', readsValue: true, joinsLease: false, isLock: false },
   attach: { access: 'readwrite', readsValue: true, joinsLease: false, isLock: false },
   acquire: { access: 'readwrite', readsValue: true, joinsLease: true, isLock: true },

@@ -21,7 +21,16 @@ const KEY_COMMANDS: ReadonlySet<string> = new Set([
 ]);
 
 /** Positionals and flags to which `--enc` applies, in the commands that have it. */
-const KEY_ARGUMENTS: ReadonlySet<string> = new Set(['key', 'prefix', 'start', 'end', 'name', 'read', 'readwrite']);
+const KEY_ARGUMENTS: ReadonlySet<string> = new Set([
+  'key',
+  'prefix',
+  'start',
+  'end',
+  'name',
+  'read',
+  'readwrite',
+  'append',
+]);
 
 export const beforeSeparator = (args: readonly string[]) =>
   args.includes('--') ? args.slice(0, args.indexOf('--')) : args;

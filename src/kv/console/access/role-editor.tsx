@@ -1,6 +1,7 @@
 /** The dialog that creates a role, or replaces its grants and limits. */
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
+import { ACCESS_KINDS } from '../../api/auth/access.ts';
 import type { RoleView } from '../../client/index.ts';
 import { useSession } from '../lib/session.ts';
 import { Button, Field, Select } from '../ui/controls.tsx';
@@ -101,7 +102,7 @@ function Grants({ grants, onChange }: { grants: RoleForm['grants']; onChange(gra
           </Field>
           <Select
             label={`Access ${i + 1}`}
-            options={['read', 'readwrite']}
+            options={ACCESS_KINDS}
             value={grant.access}
             onChange={(access) => onChange(grants.with(i, { ...grant, access }))}
           />
@@ -111,7 +112,7 @@ function Grants({ grants, onChange }: { grants: RoleForm['grants']; onChange(gra
         </div>
       ))}
       <div class="row spread">
-        <small>An empty prefix covers all keys.</small>
+        <small>An empty prefix covers all keys. With append, a token can only append to logs and read them.</small>
         <Button onClick={() => onChange([...grants, NEW_GRANT])}>Add grant</Button>
       </div>
     </fieldset>

@@ -1,5 +1,7 @@
 /** The console's pages, in the order of the navigation. */
+
 import type { FunctionComponent } from 'preact';
+import { permits } from '../../api/auth/access.ts';
 import { AccessPage } from '../access/access-page.tsx';
 import { NodesPage } from '../cluster/nodes-page.tsx';
 import { ShardsPage } from '../cluster/shards-page.tsx';
@@ -31,5 +33,7 @@ export const PAGES: readonly PageDefinition[] = [
   { name: 'access', label: 'Roles and tokens', reads: 'roles and tokens', View: AccessPage },
 ];
 
-export const permittedPages = ({ admin, monitor, grants }: Session): PageDefinition[] =>
-  PAGES.filter(({ reads }) => ({ cluster: monitor, keys: grants.length > 0, 'roles and tokens': admin })[reads]);
+export const permittedPages = ({ admin, monitor, grants }: Session): PageDefinition[] => {
+  const keys = grants.some(({ access }) => permits(access, 'read'));
+  return PAGES.filter(({ reads }) => ({ cluster: monitor, keys, 'roles and tokens': admin })[reads]);
+};

@@ -1,5 +1,5 @@
 /** Finds the part of the key space that a token may use. */
-import type { Access, Principal, Requirement } from '../../api/auth/access.ts';
+import { type Access, type Principal, permits, type Requirement } from '../../api/auth/access.ts';
 import { rangeOf } from '../../api/data/key-range.ts';
 import type { KeyRange } from '../../api/index.ts';
 import { type Bytes, toBuffer } from '../protocol/reply.ts';
@@ -9,7 +9,7 @@ export const prefixRange = (prefix: Bytes): KeyRange => rangeOf({ kind: 'prefix'
 /** Returns the prefixes of the names that begin with `within` and are granted. They are sorted and do not overlap. */
 export function grantedPrefixes(principal: Principal | null, access: Access, within: Bytes): Bytes[] {
   const granted = (principal?.grants ?? [])
-    .filter((grant) => access === 'read' || grant.access === access)
+    .filter((grant) => permits(grant.access, access))
     .map(({ prefix, prefix_encoding }) => Buffer.from(prefix, prefix_encoding).toString('latin1'));
   if (granted.some((prefix) => within.startsWith(prefix))) return [within];
   const outermost: Bytes[] = [];

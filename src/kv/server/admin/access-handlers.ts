@@ -1,5 +1,12 @@
 /** Handles the routes for roles and tokens. They also work on an open node, so that tokens can be issued in advance. */
-import { type ControllerCommand, type ControllerResult, isExpiredToken, tokenId } from '../../../shardctrl/index.ts';
+import {
+  type ControllerCommand,
+  type ControllerResult,
+  hasAppendGrant,
+  isExpiredToken,
+  LEVEL_6,
+  tokenId,
+} from '../../../shardctrl/index.ts';
 import { ANONYMOUS, type Principal } from '../../api/auth/access.ts';
 import { formatToken, TOKEN_BYTES } from '../../api/auth/token.ts';
 import { expiryText, tokenView } from '../../api/auth/token-view.ts';
@@ -25,6 +32,11 @@ export function accessHandlers(context: AdminContext): Handlers<typeof accessRou
   }
 
   async function apply(command: ControllerCommand, timeoutMs: number): Promise<Result<ControllerResult>> {
+    // `propose` checks the level too, but its error would not name the grant.
+    const grantsAppend =
+      (command.kind === 'put_access' || command.kind === 'import_access') && hasAppendGrant(command.roles);
+    const error = grantsAppend ? context.maps.requireLevel(LEVEL_6, 'a role with the grant append') : null;
+    if (error !== null) return { ok: false, error };
     const deadline = new Deadline(context.clock, timeoutMs);
     const kinds = ['ok', 'imported', 'unknown_token', 'unknown_role'] as const;
     const applied = await propose(context, command, timeoutMs, '/v1/admin/roles or /v1/admin/tokens', ...kinds);

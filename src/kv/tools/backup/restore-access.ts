@@ -4,6 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { type AccessSnapshot, MAX_GRANTS } from '../../api/admin/roles-and-tokens.ts';
+import { permits } from '../../api/auth/access.ts';
 import { tokenView } from '../../api/auth/token-view.ts';
 import type { AccessChanges, TokenView } from '../../api/index.ts';
 import { BackupReader, type ProgressListener } from './archive/backup-reader.ts';
@@ -139,7 +140,9 @@ function intersectRoles(saved: Role, later: Role): Role {
   const covers = (outer: Grant, inner: Grant): boolean => prefixOf(inner).startsWith(prefixOf(outer));
   const grants = saved.grants.flatMap((grant) => {
     const common = later.grants.flatMap((other): Grant[] => {
-      const access = other.access === 'read' ? 'read' : grant.access;
+      const access = permits(grant.access, other.access) ? other.access : grant.access;
+      // Of `read` and `append`, neither includes the other, and no grant allows only what they share.
+      if (!permits(other.access, access)) return [];
       if (covers(other, grant)) return [{ ...grant, access }];
       return covers(grant, other) ? [{ ...other, access }] : [];
     });

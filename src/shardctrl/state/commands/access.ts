@@ -2,6 +2,7 @@
 import * as z from 'zod';
 import {
   BACKUP_ROLE,
+  hasAppendGrant,
   type ImportOutcome,
   isExpiredToken,
   MAX_ACCESS_BYTES,
@@ -12,7 +13,7 @@ import {
   tokenSchema,
   usesBuiltInBackupRole,
 } from '../../model/access.ts';
-import { LEVEL_2, LEVEL_6 } from '../../model/feature-level.ts';
+import { FIRST_LEVEL, LEVEL_2, LEVEL_6 } from '../../model/feature-level.ts';
 import type { ControllerState } from '../controller-state.ts';
 import { defineCommand, type EntryContext, field } from './define.ts';
 import type { ControllerResult } from './result.ts';
@@ -60,7 +61,11 @@ function store(
   return { kind: 'ok' };
 }
 
-export const putAccess = defineCommand('put_access', entries, (state, command, entry) => store(state, command, entry));
+const levelOf = ({ roles }: Entries): number => (hasAppendGrant(roles) ? LEVEL_6 : FIRST_LEVEL);
+
+export const putAccess = defineCommand('put_access', entries, (state, command, entry) => store(state, command, entry), {
+  level: levelOf,
+});
 
 /** Explains why an import would give a stored role's grants to tokens of the built-in role `backup`, or returns null. */
 function backupRoleConflict(cluster: Entries, imported: Entries): string | null {
@@ -110,6 +115,7 @@ export const importAccess = defineCommand(
     const result = store(state, { ...changes, dryRun, mayShadow: true }, entry);
     return result.kind === 'ok' ? { kind: 'imported', roles: ofRoles, tokens: ofTokens } : result;
   },
+  { level: levelOf },
 );
 
 /** Also takes the role from its tokens, so that a later role of the same name grants them nothing. */

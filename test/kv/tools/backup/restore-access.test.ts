@@ -1,5 +1,6 @@
 import { expect, it, vi } from 'vitest';
 import type { AccessSnapshot } from '../../../../src/kv/api/admin/roles-and-tokens.ts';
+import type { Access } from '../../../../src/kv/api/auth/access.ts';
 import { sha256 } from '../../../../src/kv/tools/backup/archive/cipher.ts';
 import { StorageError } from '../../../../src/kv/tools/backup/archive/target.ts';
 import { remainingAccess } from '../../../../src/kv/tools/backup/restore-access.ts';
@@ -47,6 +48,20 @@ it.each<[string, SamplePoint[], string, string?]>([
   expect(access).toEqual(tokens(expected).access);
   expect(withdrawn.tokens).toMatchObject(Array(2 - expected.length).fill({ outcome: 'revoked' }));
   expect(doubts).toEqual(doubt ? [expect.stringContaining(doubt)] : []);
+});
+
+it.each([
+  ['append', 'append', ['append']],
+  ['append', 'readwrite', ['append']],
+  ['readwrite', 'append', ['append']],
+  ['append', 'read', []],
+  ['read', 'append', []],
+] as const)('restores a grant %s that later became %s as %j', async (before, after, expected) => {
+  const snapshot = (...kinds: Access[]) => ({
+    roles: [{ name: 'r', grants: kinds.map((access) => ({ prefix: '{a}', access })) }],
+    tokens: [],
+  });
+  expect((await remaining(snapshot(before), { access: snapshot(after) })).access).toEqual(snapshot(...expected));
 });
 
 it('keeps the rights that the point and the newest state have in common', async () => {

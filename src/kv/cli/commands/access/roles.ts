@@ -1,5 +1,6 @@
 /** `quorate roles`: lists, stores and deletes roles. */
 import type { Argv } from 'yargs';
+import { ACCESS_KINDS } from '../../../api/auth/access.ts';
 import type { Grant, Limits } from '../../../client/index.ts';
 import { ENC_OPTION, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.ts';
 import { parseByteSize, parseInteger, parseKey } from '../../args/values.ts';
@@ -11,7 +12,6 @@ import { keyFields, plural } from '../../render/format.ts';
 import { withClient } from '../with-client.ts';
 
 const NAME = { type: 'string', demandOption: true, describe: 'Name of the role' } as const;
-const ACCESS = ['read', 'readwrite'] as const;
 const SEE_LIST = "see 'quorate roles list'";
 const HINTS = { not_found: SEE_LIST, conflict: SEE_LIST };
 
@@ -67,18 +67,19 @@ const putCommand = (yargs: Argv<GlobalOptions>) =>
         .positional('name', NAME)
         .option('read', valueOption('Comma-separated prefixes that the role may read'))
         .option('readwrite', valueOption('Comma-separated prefixes that the role may read and write'))
-        .option('all', { choices: ACCESS, requiresArg: true, describe: 'Grant this access to all keys' })
+        .option('append', valueOption('Comma-separated prefixes of logs that the role may append to and read'))
+        .option('all', { choices: ACCESS_KINDS, requiresArg: true, describe: 'Grant this access to all keys' })
         .option('enc', ENC_OPTION)
         .option('max-rate', valueOption('Requests per second, for each token on each node'))
         .option('max-inflight', valueOption('Memory for requests and unread responses, such as 16MiB; likewise'))
         .option('max-watches', valueOption('Open watches; likewise'))
         .example('$0 roles put app --readwrite app/ --read shared/', 'A role for one application'),
     async (args) => {
-      const grants = ACCESS.flatMap((access) => parseGrants(access, args[access], args.enc));
+      const grants = ACCESS_KINDS.flatMap((access) => parseGrants(access, args[access], args.enc));
       if (args.all !== undefined) grants.push({ prefix: '', access: args.all });
       const limits = parseLimits(args);
       if (grants.length === 0 && limits === undefined)
-        throw new UsageError('roles put: give --read, --readwrite, --all or a limit');
+        throw new UsageError('roles put: give --read, --readwrite, --append, --all or a limit');
       const role = await withClient(args, (client) =>
         withHints(HINTS, () => client.admin.putRole(args.name, grants, { ...(limits && { limits }) })),
       );

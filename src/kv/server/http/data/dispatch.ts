@@ -81,7 +81,7 @@ export function accept(
   headers: RequestHeaders,
   valueBytes: number,
 ): Accepted | Rejection {
-  const denial = caller.check(['keys']);
+  const denial = caller.check(['grants']);
   // The lease stays another token's, and its holder must learn at once that it is lost.
   if (denial === TAKEOVER_DENIED && target.startsWith(LEASE_PREFIX))
     return fail('lease_not_found', denial.error.detail);

@@ -46,7 +46,7 @@ export const batchRoute = defineRoute({
     return ok({ requests: requests.value, tags: ops.map((op) => op.if_none_match), isOrdered: ordered.value });
   },
   // Operations are independent, so `run` checks each one and a denial becomes its result.
-  permission: () => ['keys'],
+  permission: () => ['grants'],
   keyOf: ({ requests }) => requests[0]?.key,
   operations: ({ requests }) => requests.length,
   async run(kv, { requests, tags, isOrdered }, { caller, context, respond }) {

@@ -1,7 +1,7 @@
 /** The routes of `/v1/kv/{key}`. */
 import * as z from 'zod';
 import { component, integerIn } from '../../../api/admin/schemas.ts';
-import { toRead, toWrite } from '../../../api/auth/access.ts';
+import { toAppend, toRead, toWrite } from '../../../api/auth/access.ts';
 import { INT64_PATTERN } from '../../../api/data/counter.ts';
 import { expiryFields, itemSchema, position, revision } from '../../../api/data/ops.ts';
 import type { KvOutcome, KvRequest, KvService, KvWrite } from '../../../api/index.ts';
@@ -150,7 +150,7 @@ const append = defineRoute({
   errors: [],
   parse: parseAppend,
   // A grant is a prefix, so one that covers the counter covers the entries too.
-  permission: ({ key }) => [toWrite(key)],
+  permission: ({ key }) => [toAppend(key)],
   keyOf: ({ key }) => key,
   operations: () => 1,
   run: storeValue('append'),

@@ -3,12 +3,12 @@ import * as z from 'zod';
 import { LEVEL_6 } from '../../../../shardctrl/model/feature-level.ts';
 import { hashTagEnd } from '../../../../shardctrl/model/slots.ts';
 import { boundedArray, component, named } from '../../../api/admin/schemas.ts';
-import { type Requirement, toRead, toRun } from '../../../api/auth/access.ts';
+import { type Requirement, toRead, toReadLog, toRun } from '../../../api/auth/access.ts';
 import { isReadOnly } from '../../../api/data/keys.ts';
 import { mirrorOf } from '../../../api/data/mirror-keys.ts';
 import { opResultSchema, opSchema } from '../../../api/data/ops.ts';
 import { keysInRanges, RANGE_LEVEL } from '../../../api/data/range-tally.ts';
-import type { KvOutcome, KvRequest, KvService, Op, TxnOutcome, TxnRequest } from '../../../api/index.ts';
+import type { Compare, KvOutcome, KvRequest, KvService, Op, TxnOutcome, TxnRequest } from '../../../api/index.ts';
 import { READ_COPIES, UNLIMITED } from '../../../api/limits/allowance.ts';
 import {
   MAX_NARROW_TXN_KEYS,
@@ -171,8 +171,17 @@ function firstKeyOf({ compare, success, failure }: ParsedTxn): Buffer | undefine
 }
 
 function requirementsOf({ compare, ranges = [], success, failure }: ParsedTxn): Requirement[] {
-  return [...compare.map(({ key }) => toRead(key)), ...ranges.map(toRead), ...[...success, ...failure].map(toRun)];
+  const ops = [...success, ...failure];
+  const logs = new Set(ops.filter(isAppend).map(nameOf));
+  // A token that may only append can still state the position that it expects. It cannot compare with other values
+  // than numbers, or it could test guesses at the value of any key under its prefix.
+  const isOfCounter = (test: Compare): boolean =>
+    logs.size > 0 && logs.has(nameOf(test)) && (!('value' in test) || isCount(test.value));
+  const compared = compare.map((test) => (isOfCounter(test) ? toReadLog(test.key) : toRead(test.key)));
+  return [...compared, ...ranges.map(toRead), ...ops.map(toRun)];
 }
+
+const isCount = (value: Buffer): boolean => /^\d{1,19}$/.test(value.toString('latin1', 0, 20));
 
 function bytesRead(outcome: TxnOutcome): number {
   if (outcome.kind === 'failed') return outcome.error.code === 'value_too_large' ? MAX_TXN_RESULT_BYTES : 0;
