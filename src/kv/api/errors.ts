@@ -34,6 +34,8 @@ export const ERRORS = {
   out_of_range: { status: 409, title: 'Out of range', retryable: false },
   lease_full: { status: 409, title: 'Lease full', retryable: false },
   lock_held: { status: 409, title: 'Lock held', retryable: false },
+  log_protected: { status: 409, title: 'Log protected', retryable: false },
+  log_rewound: { status: 409, title: 'Log rewound', retryable: false },
   read_only: { status: 409, title: 'Read only', retryable: false },
   unauthenticated: { status: 401, title: 'Unauthenticated', retryable: false },
   permission_denied: { status: 403, title: 'Permission denied', retryable: false },
@@ -46,3 +48,7 @@ export const ERRORS = {
 } satisfies Record<string, ErrorDefinition>;
 
 export type ErrorCode = keyof typeof ERRORS;
+
+/** True for the errors of a write to a key that only its lock or its log may change. Other keys are not affected. */
+export const isProtectedKey = ({ code }: { readonly code: ErrorCode }): boolean =>
+  code === 'lock_held' || code === 'log_protected';

@@ -20,6 +20,7 @@ export type * from './admin/verification.ts';
 export type * from './auth/audited-write.ts';
 export type * from './data/keys.ts';
 export type * from './data/leases.ts';
+export type * from './data/logs.ts';
 export type * from './data/ops.ts';
 export type * from './errors.ts';
 export type * from './kv-service.ts';

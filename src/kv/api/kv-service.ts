@@ -2,6 +2,7 @@
 
 import type {
   DeleteRangeOutcome,
+  DeleteRangeRequest,
   KeyEstimate,
   KeyRange,
   KeyReservation,
@@ -17,12 +18,14 @@ import type {
   TxnRequest,
 } from './data/keys.ts';
 import type { LeaseService } from './data/leases.ts';
+import type { LogService } from './data/logs.ts';
 import type { CursorStore, MessageBus, PeerQueries } from './redis/broadcast.ts';
 import type { ApiError, Result } from './result.ts';
 import type { WatchRequest, WatchStream } from './watch/watch.ts';
 
 export interface KvService {
   readonly leases: LeaseService;
+  readonly logs: LogService;
   readonly cursors: CursorStore;
   readonly messages: MessageBus;
   readonly peers: PeerQueries;
@@ -65,7 +68,7 @@ export interface KvService {
   /** Resolves to the error for a deletion of these ranges if one overlaps a read-only prefix, and otherwise to null. */
   checkDeletable(ranges: readonly KeyRange[], timeoutMs: number): Promise<ApiError | null>;
   /** Deletes the first keys of a range, at most as many as fit in a batch. */
-  deleteRange(range: KeyRange, context: RequestContext): Promise<DeleteRangeOutcome>;
+  deleteRange(range: DeleteRangeRequest, context: RequestContext): Promise<DeleteRangeOutcome>;
   list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome>;
   /** Resolves once the watch is established. The caller must close the stream. */
   watch(request: WatchRequest, context: RequestContext): Promise<Result<WatchStream>>;

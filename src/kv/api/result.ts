@@ -18,12 +18,21 @@ export interface ApiError {
   readonly epoch?: number;
   readonly leader?: string;
   readonly phase?: string;
-  /** With `unavailable`, `no_leader`, `lock_held`, `not_found` or `conflict`: a cause that a prompt retry does not cure. */
-  readonly reason?: 'disk_full' | 'shard_lost' | 'key_locked' | 'not_a_lock' | 'node_left' | 'layout_changed';
+  /** With `unavailable`, `no_leader`, `lock_held`, `not_found`, `conflict` or `overloaded`: a cause that a prompt retry does not cure. */
+  readonly reason?:
+    | 'disk_full'
+    | 'shard_lost'
+    | 'key_locked'
+    | 'not_a_lock'
+    | 'node_left'
+    | 'layout_changed'
+    | 'watch_limit';
   /** With the reasons `shard_lost` and `key_locked`: how long `shard` has been without a leader. */
   readonly outageMs?: number;
   /** With `out_of_range`: the counter. */
   readonly key?: Buffer;
+  /** With `log_truncated`: the cursor that skips the missing entries. */
+  readonly resumeAfter?: string;
   /** With `out_of_range` in a transaction: the increment. Clients do not see it. */
   readonly operation?: OperationPosition;
 }

@@ -3,7 +3,7 @@
  * that received the request does so, because no other node has the caller's identity. See docs/design/access-control.md.
  */
 import { asBuffer } from '../../raft/byte-reader.ts';
-import type { SpliceCommand } from '../api/data/keys.ts';
+import type { CopyCommand, SpliceCommand } from '../api/data/keys.ts';
 import { entryKey } from '../api/data/log-keys.ts';
 import { FINGERPRINT_BYTES } from '../api/format/idempotency-codec.ts';
 import type {
@@ -27,10 +27,11 @@ type Execute<Batch> = (...call: [...Parameters<KvService['execute']>, batch?: Ba
 /** Every other error promises that the request had no effect. */
 export const mayHaveApplied = ({ code }: ApiError): boolean => code === 'outcome_unknown' || code === 'internal';
 
-type AuditedCommand = ClientWrite | SpliceCommand;
+type AuditedCommand = ClientWrite | CopyCommand | SpliceCommand;
 
-/** A splice is only a shorter form of a put. */
-const operationOf = ({ kind }: AuditedCommand): AuditedOperation => (kind === 'splice' ? 'put' : kind);
+/** A splice is only a shorter form of a put, and a copy is requested as one. */
+const operationOf = ({ kind }: AuditedCommand): AuditedOperation =>
+  kind === 'splice' || kind === 'copy' ? 'put' : kind;
 
 /** The commands of leases and locks are recorded by their services, which alone see the whole request. */
 function isClientWrite(op: TxnOp): op is AuditedCommand {
@@ -40,6 +41,7 @@ function isClientWrite(op: TxnOp): op is AuditedCommand {
     case 'incr':
     case 'touch':
     case 'append':
+    case 'copy':
     case 'splice':
       return true;
     case 'get':

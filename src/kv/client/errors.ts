@@ -16,11 +16,14 @@ export interface Problem {
   readonly phase?: string;
   /**
    * With `unavailable`: `disk_full` if the shard has no disk space for the write. With `no_leader`: `shard_lost` if
-   * `shard` has lost its majority, or `key_locked` if that lost shard keeps a key of another shard locked.
+   * `shard` has lost its majority, or `key_locked` if that lost shard keeps a key of another shard locked. With
+   * `overloaded`: `watch_limit` if the node has no room for another reader that waits for a log.
    */
   readonly reason?: string;
   /** With the reasons `shard_lost` and `key_locked`: how long `shard` has been without a leader. */
   readonly outageMs?: number;
+  /** With `log_truncated`: see `LogTruncated`. */
+  readonly resumeAfter?: string;
   /** With `precondition_failed`: the key's current revision, or null if it does not exist. */
   readonly revision?: string | null;
   /** With `out_of_range`: the counter's key, as a string unless it is not valid UTF-8. */
@@ -177,6 +180,7 @@ export function readProblem(response: HttpResponse): Problem | null {
     ...(typeof phase === 'string' ? { phase } : {}),
     ...(typeof reason === 'string' ? { reason } : {}),
     ...(typeof outageMs === 'number' ? { outageMs } : {}),
+    ...(typeof body['resume_after'] === 'string' ? { resumeAfter: body['resume_after'] } : {}),
     ...(typeof key === 'string' ? { key: body['key_encoding'] === 'base64' ? Buffer.from(key, 'base64') : key } : {}),
     ...(code === 'precondition_failed' ? { revision: revisionOf(response) } : {}),
   };

@@ -109,19 +109,26 @@ function readFound(response: HttpResponse): GetResult {
   };
 }
 
-export function readItem(item: unknown): ListedKey {
-  if (!isFields(item)) throw malformed('item is not an object');
+/** Decodes what a listed key and the entry of a log have in common. */
+export function readValue(item: Fields): Omit<ListedKey, 'key'> {
   const contentType = item['content_type'];
   const expires = item['expires_in'];
   return {
-    key: bytes(item, 'key', 'key_encoding'),
     value: item['value'] === undefined ? null : bytes(item, 'value', 'encoding'),
     revision: text(item, 'revision'),
     version: number(item, 'version'),
     contentType: typeof contentType === 'string' ? contentType : null,
     expiresInMs: typeof expires === 'number' ? expires : null,
-    ...leaseOf(item['lease']),
   };
+}
+
+export function readItem(item: unknown): ListedKey {
+  if (!isFields(item)) throw malformed('item is not an object');
+  const { value, revision, version, contentType, expiresInMs } = readValue(item);
+  const listed = { key: bytes(item, 'key', 'key_encoding'), value, revision, version, contentType, expiresInMs };
+  const { lease, log_stamp: logStamp } = item;
+  if (typeof logStamp === 'string') return Object.assign(listed, { logStamp });
+  return typeof lease === 'string' ? Object.assign(listed, { lease }) : listed;
 }
 
 export function readPage(response: HttpResponse): ListedPage {

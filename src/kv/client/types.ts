@@ -216,6 +216,8 @@ export interface ListedKey<T = Buffer | null> {
   readonly expiresInMs: number | null;
   /** The id of the key's lease, if it has one. Such a key has no expiry of its own. */
   readonly lease?: string;
+  /** Set for an entry or the counter of a log. A tool that copies the key passes it to a put in a batch. */
+  readonly logStamp?: string;
 }
 
 export interface ListedPage<T = Buffer | null> {

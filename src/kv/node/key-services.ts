@@ -14,6 +14,11 @@ import { isLeasedPut } from '../data/lease/leased-writes.ts';
 import { deleteRange } from '../data/list/delete-range.ts';
 import { ListService } from '../data/list/list-service.ts';
 import { checkDeletable } from '../data/list/read-only-ranges.ts';
+import { withAppendTime, withAppendTimes } from '../data/log/append-time.ts';
+import { deleteLog } from '../data/log/delete-log.ts';
+import { LogLists } from '../data/log/log-lists.ts';
+import { LogWaits } from '../data/log/log-waits.ts';
+import { readLog } from '../data/log/read-log.ts';
 import { runBatch } from '../data/routing/batch.ts';
 import { serveForwarded } from '../data/routing/forward-service.ts';
 import type { SharedBatch } from '../data/routing/operation.ts';
@@ -45,6 +50,7 @@ export class KeyServices {
   readonly broadcaster: Broadcaster;
   readonly kv: KvService;
   readonly hasForwardedWrites: () => boolean;
+  readonly #logWaits: LogWaits;
 
   constructor(
     context: NodeContext,
@@ -118,19 +124,30 @@ export class KeyServices {
       nowMs: () => clusterClock.nowMs(),
     });
     const { writes, service } = this.coordination;
+    const time = { maps, clusterClock };
     // Apart from the services of leases and locks, every write of a client passes through one of these two functions.
     const execute = audit.wrapExecute<SharedBatch>((request, context, done, batch) =>
       isLeasedPut(request)
         ? writes.execute(request, context, done)
-        : this.router.execute(request, context, done, batch),
+        : this.router.execute(withAppendTime(time, request), context, done, batch),
     );
-    const commit = audit.wrapTransact((request, context) => writes.transact(request, context));
+    const commit = audit.wrapTransact((request, context) => writes.transact(withAppendTimes(time, request), context));
     const peers = () => (maps.map?.nodes ?? []).map(({ id }) => id).filter((id) => id !== self);
     const responding = () => peers().filter((id) => liveness.responds(id));
     this.broadcaster = new Broadcaster({ clock, random, rpc, peers });
+    this.#logWaits = new LogWaits({ clock, watches, failed: context.failed });
+    const list: KvService['list'] = (request, context) => timed(lists.list(request, context), hasResult);
+    const batch: KvService['batch'] = (requests, context) =>
+      runBatch({ clock, rpc, executor, router: { execute }, shardOf }, requests, context);
+    const logs = { clock, list, batch, waits: this.#logWaits };
     this.kv = {
       maxReadBytes: setup.readBytes,
       leases: service,
+      logs: {
+        read: (request, context) => readLog(logs, request, context),
+        consumers: (log, context) => new LogLists(logs, log, context).consumers(),
+        delete: (request, context) => deleteLog(logs, request, context),
+      },
       messages: this.broadcaster,
       cursors: new CursorTable(rpc, responding),
       peers: peerQueries(rpc, responding),
@@ -143,7 +160,7 @@ export class KeyServices {
       lockersOf: (names) => context.outages.locks.on(names).map(({ home }) => home),
       openSession: (sessionToken) => openSession(maps, sessionToken),
       execute,
-      batch: (requests, context) => runBatch({ clock, rpc, executor, router: { execute }, shardOf }, requests, context),
+      batch,
       transact: (request, context) =>
         isReadOnly(request) ? timed(readOnly.run(request, context), hasResult) : commit(request, context),
       readKeys: (request, context) => timed(readOnly.readKeys(request, context), (error) => error === null),
@@ -152,7 +169,7 @@ export class KeyServices {
       checkDeletable: (ranges, timeoutMs) => checkDeletable(context, ranges, timeoutMs),
       deleteRange: (range, context) => deleteRange(this.kv, clock, range, context),
       watch: (request, context) => watches.watch(request, context),
-      list: (request, context) => timed(lists.list(request, context), hasResult),
+      list,
     };
   }
 
@@ -163,6 +180,7 @@ export class KeyServices {
 
   close(): void {
     this.coordination.close();
+    this.#logWaits.close();
     this.broadcaster.close();
     this.router.close();
     this.snapshots.close();

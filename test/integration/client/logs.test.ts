@@ -1,7 +1,7 @@
 /** Logs in the client: appends, reading, following and trimming, on a simulated cluster. */
 import { expect, test } from 'vitest';
-import { type Log, type LogReadOptions, LogTruncated } from '../../../src/kv/client/index.ts';
-import { loseResponse, simulate } from './tapped-client.ts';
+import { type HttpSend, type Log, type LogReadOptions, LogTruncated } from '../../../src/kv/client/index.ts';
+import { loseResponse, simulate, TappedClient } from './tapped-client.ts';
 
 const LOG = '{t}/log';
 const entryKey = (position: number): string => `${LOG}/${String(position).padStart(20, '0')}`;
@@ -34,7 +34,8 @@ test('appends once despite a lost response, and reads from any position', () =>
     await log.appendJson({ a: 1 });
     expect((await log.read().next()).value).toMatchObject({ position: '1', value: Buffer.of(0xff, 0) });
     expect((await log.readJson({ after: '1' }).next()).value).toMatchObject({ position: '2', value: { a: 1 } });
-    expect([await positions(log, { after: 2n }), await positions(log, { after: 9 })]).toEqual([[], []]);
+    expect(await positions(log, { after: 2n })).toEqual([]);
+    await expect(positions(log, { after: 9 })).rejects.toMatchObject({ code: 'log_rewound' });
     for (const after of [-1, 1.5, '', 'x', 2 ** 60]) expect(() => log.read({ after })).toThrow('must be a position');
     expect(() => client.log('untagged')).toThrow('hash tag');
   }));
@@ -78,44 +79,53 @@ test('reports missing entries at the start, in the middle and at the end', () =>
 test('neither reads nor trims the other keys below the name of a log', () =>
   simulate(async ({ client }) => {
     const log = client.log(LOG);
-    await fill(log, 3);
     await client.log(entryKey(1).concat('/replies')).append('x');
     const others = [`${LOG}/meta`, `${entryKey(2)}0`, `${LOG}/0000000000000000000!`, entryKey(99)];
     await Promise.all(others.map((key) => client.put(key, '')));
+    await fill(log, 3);
     expect(await positions(log)).toEqual([1, 2, 3]);
     expect([await log.trim(0), await log.trim(100)]).toEqual([0, 3]);
     expect(await client.count({ prefix: LOG })).toBe(others.length + 3);
   }));
 
-test('watches a quiet log, polls a busy one, and releases its watch', () =>
+test('follows with one request per entry, and sends none while the log is idle', () =>
   simulate(async ({ client, other, tap, sleep }) => {
-    const watches = () => tap.sent.filter(({ url }) => url.includes('/v1/watch'));
-    const isOpen = () => watches().map(({ signal }) => !signal!.aborted);
-    const reading = positions(client.log(LOG), { follow: true }, 601);
+    const reading = positions(client.log(LOG), { follow: true }, 3);
     await sleep(500);
-    const requests = tap.sent.length;
-    await sleep(1_000);
-    expect([tap.sent.length, isOpen()]).toEqual([requests, [true]]);
-    for (let round = 0; round < 15; round++) await fill(other.log(LOG), 40);
-    expect(isOpen()).toEqual([false]);
-    await sleep(500);
-    expect(isOpen()).toEqual([false, true]);
-    await other.log(LOG).append('x');
-    expect(await reading).toEqual(upTo(601));
-    await sleep(1);
-    expect(isOpen()).toEqual([false, false]);
+    tap.sent.length = 0;
+    await sleep(30_000);
+    expect(tap.sent).toEqual([]);
+    for (const _ of upTo(3))
+      await other
+        .log(LOG)
+        .append('x')
+        .then(() => sleep(100));
+    expect([await reading, tap.sent.length]).toEqual([upTo(3), 2]);
   }));
 
-test('misses no append that commits just before its watch opens', () =>
-  simulate(async ({ client, other, tap }) => {
-    tap.intercept = async ({ url }, forward) => {
-      if (url.includes('/v1/watch')) await other.log(LOG).append('x');
-      return forward();
+test('leaves a node that freezes while it holds the request of a follower', { tags: 'slow' }, () =>
+  simulate(async ({ cluster, other, sleep }) => {
+    let frozen: string | undefined;
+    const send: HttpSend = (request) => {
+      const { host } = new URL(request.url);
+      if (request.longPoll) frozen ??= host;
+      if (host !== frozen) return cluster.http.send(request);
+      return new Promise((_, reject) => {
+        request.signal?.addEventListener('abort', () => reject(request.signal!.reason));
+        cluster.scheduler.after(request.timeoutMs, () => reject(new Error('timeout')));
+      });
     };
-    expect(await positions(client.log(LOG), { follow: true }, 1)).toEqual([1]);
-  }));
+    const { client, clock } = new TappedClient(cluster, { send });
+    const reading = positions(client.log(LOG), { follow: true }, 1);
+    await sleep(500);
+    const startMs = clock.monotonicMs();
+    await other.log(LOG).append('x');
+    expect(await reading).toEqual([1]);
+    expect(clock.monotonicMs() - startMs).toBeLessThan(12_000);
+  }),
+);
 
-test('ends a waiting follower on return, abort, close and the deletion of its log', () =>
+test('ends a waiting follower on return, abort and close, but not on the deletion of its log', () =>
   simulate(async ({ client, other, sleep }) => {
     await client.log(LOG).append('x');
     const aborting = new AbortController();
@@ -126,11 +136,12 @@ test('ends a waiting follower on return, abort, close and the deletion of its lo
     await readers[0]!.return();
     other.close();
     aborting.abort('enough');
-    await client.deletePrefix(LOG);
+    await client.log(LOG).delete();
+    await client.log(LOG).append('x');
     expect(await ends).toMatchObject([
       { value: { done: true } },
       { value: { done: true } },
-      { reason: { code: 'log_truncated', resumeAfter: '0' } },
+      { value: { value: { position: '2' } } },
       { reason: 'enough' },
     ]);
   }));

@@ -1,5 +1,6 @@
 /** Requests that read, write and list keys, and their outcomes. */
 import type { Writer } from '../auth/audited-write.ts';
+import type { LogStamp } from '../format/log-stamp.ts';
 import type { Allowance } from '../limits/allowance.ts';
 import type { ApiError } from '../result.ts';
 import type { Span } from '../telemetry/tracing.ts';
@@ -67,6 +68,18 @@ export interface AppendCommand extends KeyWrite, Expiry {
   /** In a transaction, how many appends to the same log come before and after this one in its branch. */
   readonly earlier?: number;
   readonly later?: number;
+  /** The Unix time at which the request arrived. Needs feature level 6. */
+  readonly timeMs?: number;
+}
+
+/** A put of an entry or the counter of a log, by a tool that copies the log. */
+export interface CopyCommand extends KeyWrite, Expiry {
+  readonly kind: 'copy';
+  readonly value: Uint8Array;
+  readonly contentType: string;
+  readonly stamp: LogStamp;
+  /** The write is part of a mirror's transaction. It replaces the key, because the source's log may have gone back. */
+  readonly isMirrored: boolean;
 }
 
 /**
@@ -126,7 +139,7 @@ export type OpName = 'get' | ClientWrite['kind'];
 
 /** A write to one key. Each kind is defined by a module in `store/commands/`. */
 export type WriteCommand =
-  ClientWrite | SpliceCommand | AttachCommand | AcquireCommand | WithdrawCommand | ReleaseKeyCommand;
+  ClientWrite | CopyCommand | SpliceCommand | AttachCommand | AcquireCommand | WithdrawCommand | ReleaseKeyCommand;
 
 /** The results that only the commands of leases and locks have. */
 export type LeaseResult =
@@ -270,6 +283,8 @@ export interface KvRecord {
   readonly expiresMs: number;
   /** The name of the lease to which the key is attached (see leases.ts). Such a key has no expiry time. */
   readonly lease?: string | undefined;
+  /** Set for the records of a log. Only lists report it to clients. */
+  readonly stamp?: LogStamp | undefined;
   /** The size of the value, if it was omitted because of a `knownRevision`. `value` is then empty. */
   readonly omittedBytes?: number | undefined;
 }
@@ -308,8 +323,14 @@ export type ListOutcome =
     }
   | Failed;
 
-/** `more` is true if keys may remain in the range. */
-export type DeleteRangeOutcome = { readonly kind: 'deleted'; readonly count: number; readonly more: boolean } | Failed;
+export interface DeleteRangeRequest extends KeyRange {
+  /** That of the previous outcome. It lies within the range. */
+  readonly cursor?: Buffer | null;
+}
+
+/** `more` is true if keys may remain in the range. Before `cursor`, only the counters of logs do. */
+export type DeleteRangeOutcome =
+  { readonly kind: 'deleted'; readonly count: number; readonly more: boolean; readonly cursor?: Buffer } | Failed;
 
 /** A condition of a transaction. A missing key has revision 0 and equals no value. */
 export type Compare = { readonly key: Buffer } & (

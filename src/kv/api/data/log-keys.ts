@@ -1,14 +1,18 @@
 /**
  * The keys of a log. The key with the log's name is a counter that holds the last position. Each entry is stored under
- * that name, a slash and its position in 20 digits, so that entries sort by position.
+ * that name, a slash and its position in 20 digits, so that entries sort by position. The key `LOG/.consumers/NAME` holds
+ * the position or the cursor of a consumer. It sorts before the entries.
  */
 import { hashTagEnd } from '../../../shardctrl/model/slots.ts';
 import { MAX_KEY_BYTES } from '../limits/cluster-limits.ts';
 import type { ApiError } from '../result.ts';
+import { parseInt64 } from './counter.ts';
 import type { KeyRange } from './keys.ts';
 
 const POSITION_DIGITS = 20;
-const MAX_LOG_BYTES = MAX_KEY_BYTES - 1 - POSITION_DIGITS;
+const SLASH = 0x2f;
+const CONSUMERS = Buffer.from('/.consumers/');
+export const MAX_LOG_BYTES = MAX_KEY_BYTES - 1 - POSITION_DIGITS;
 
 export const entryKey = (log: Uint8Array, position: bigint | string): Buffer =>
   Buffer.concat([log, Buffer.from(`/${String(position).padStart(POSITION_DIGITS, '0')}`)]);
@@ -22,7 +26,9 @@ export function positionOf(log: Buffer, key: Buffer): bigint | null {
 
 /** Returns the name of the log of which the key would be an entry, or null. */
 export function logOf(key: Buffer): Buffer | null {
-  const log = key.subarray(0, Math.max(0, key.length - 1 - POSITION_DIGITS));
+  // Every write passes here, so nearly all keys must be ruled out without an allocation.
+  if (key.length <= POSITION_DIGITS || key[key.length - 1 - POSITION_DIGITS] !== SLASH) return null;
+  const log = key.subarray(0, key.length - 1 - POSITION_DIGITS);
   return positionOf(log, key) !== null && logNameFault(log) === null ? log : null;
 }
 
@@ -36,4 +42,32 @@ export function logNameFault(log: Uint8Array): Pick<ApiError, 'code' | 'detail'>
   if (hashTagEnd(log) > 0) return null;
   const detail = 'the name of a log must contain a hash tag, such as {orders}, which keeps its entries on one shard';
   return { code: 'invalid_key', detail };
+}
+
+/** Without a name, returns the prefix of the keys of all consumers of the log. */
+export const consumerKey = (log: Uint8Array, name = ''): Buffer => Buffer.concat([log, CONSUMERS, Buffer.from(name)]);
+
+/** Returns null if the key is not that of a consumer. */
+export function consumerOf(key: Buffer): { readonly log: Buffer; readonly name: string } | null {
+  const at = key.lastIndexOf(CONSUMERS);
+  if (at < 0) return null;
+  const [log, name] = [key.subarray(0, at), key.subarray(at + CONSUMERS.length)];
+  return name.length > 0 && !name.includes(SLASH) && logNameFault(log) === null ? { log, name: name.toString() } : null;
+}
+
+/** A place in a log, just after the entry at `position`. */
+export interface LogCursor {
+  readonly position: bigint;
+  /** The time of that entry, which shows whether the log has gone back since. Null if only the position is known. */
+  readonly appendedMs: number | null;
+}
+
+export const formatLogCursor = ({ position, appendedMs }: LogCursor): string =>
+  appendedMs === null ? String(position) : `${position}-${appendedMs}`;
+
+/** Parses a cursor or a plain position. Returns null for any other text. */
+export function parseLogCursor(text: string): LogCursor | null {
+  const [, digits = '', time] = /^(\d{1,19})(?:-(\d{1,15}))?$/.exec(text) ?? [];
+  const position = parseInt64(digits);
+  return position === null ? null : { position, appendedMs: time === undefined ? null : Number(time) };
 }

@@ -39,6 +39,7 @@ export const OP_TRAITS: Record<TxnOp['kind'], OpTraits> = {
   incr: { access: 'readwrite', readsValue: true, joinsLease: false, isLock: false },
   touch: { access: 'readwrite', readsValue: false, joinsLease: false, isLock: false },
   append: { access: 'append', readsValue: true, joinsLease: false, isLock: false },
+  copy: { access: 'readwrite', readsValue: false, joinsLease: false, isLock: false },
   splice: { access: 'readwrite', readsValue: true, joinsLease: false, isLock: false },
   attach: { access: 'readwrite', readsValue: true, joinsLease: false, isLock: false },
   acquire: { access: 'readwrite', readsValue: true, joinsLease: true, isLock: true },
@@ -51,6 +52,7 @@ export function valueBytesOf(op: TxnOp): number {
   switch (op.kind) {
     case 'put':
     case 'append':
+    case 'copy':
       return op.value.length;
     case 'splice':
       return op.middle.length;

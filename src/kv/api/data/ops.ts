@@ -1,7 +1,9 @@
 /** The JSON form of operations and their results in batches and transactions. The schemas also serve OpenAPI. */
+
 import * as z from 'zod';
 import { component, type Infer, keyEncoding, named } from '../admin/schemas.ts';
 import { ERRORS } from '../errors.ts';
+import { STAMP_PATTERN } from '../format/log-stamp.ts';
 import { CONTENT_TYPE, IDEMPOTENCY_KEY, MAX_EXPIRES_AT_MS, MAX_KEY_CHARS } from '../limits/cluster-limits.ts';
 import { DURATION_PATTERN, DURATION_RULE } from '../text/duration.ts';
 import { INT64_PATTERN } from './counter.ts';
@@ -56,6 +58,12 @@ export const revision = z
 
 export const position = revision.describe('Of an appended entry, from 1. A string, because it may exceed 2^53');
 
+const logStamp = z
+  .string()
+  .regex(STAMP_PATTERN, 'must be the log_stamp of a listed key')
+  .optional()
+  .describe('Marks an entry or the counter of a log. A tool that copies the key passes it from a list to a put');
+
 /** @param idPrefix precedes the names in the OpenAPI document, such as `PutOp` */
 function operations<Read extends z.ZodRawShape, Write extends z.ZodRawShape>(
   idPrefix: string,
@@ -73,7 +81,13 @@ function operations<Read extends z.ZodRawShape, Write extends z.ZodRawShape>(
     named(idPrefix + id, z.strictObject({ op: z.literal(name), ...keyFields, ...shape }));
   const { get, ...writes } = {
     get: op('get', 'GetOp', read),
-    put: op('put', 'PutOp', { ...valueFields, content_type: contentType, ...expiryFields.put, ...write }),
+    put: op('put', 'PutOp', {
+      ...valueFields,
+      content_type: contentType,
+      ...expiryFields.put,
+      ...write,
+      log_stamp: logStamp,
+    }),
     delete: op('delete', 'DeleteOp', write),
     incr: op('incr', 'IncrOp', { ...amounts, ...expiryFields.incr, ...write }),
     touch: op('touch', 'TouchOp', { ...expiryFields.touch, ...write }),
@@ -117,6 +131,7 @@ export const problemSchema = component('Problem', {
   outage_ms: z.int().optional().describe('How long a lost shard has been without a leader'),
   key: z.string().optional().describe('The counter of an out_of_range'),
   key_encoding: keyEncoding.optional(),
+  resume_after: z.string().optional().describe('With log_truncated: the `after` that skips the missing entries'),
 });
 
 export const itemSchema = component('Item', {
@@ -129,11 +144,12 @@ export const itemSchema = component('Item', {
   content_type: z.string(),
   expires_in: z.int().optional().describe('Milliseconds'),
   lease: z.string().optional().describe('The id of the lease to which the key is attached'),
+  log_stamp: logStamp,
 });
 
 export const opResultSchema = component('Result', {
   status: z.int().describe('The HTTP status that a single request would have'),
-  ...itemSchema.partial({ revision: true, version: true, content_type: true }).shape,
+  ...itemSchema.omit({ log_stamp: true }).partial({ revision: true, version: true, content_type: true }).shape,
   deleted: z.literal(true).optional(),
   position: position.optional(),
   shard: z.string().optional(),

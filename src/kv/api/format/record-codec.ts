@@ -2,9 +2,10 @@
  * Encodes the stored record of a key. Numbers are little-endian, and `f64` is an integer stored as a double.
  *
  *   record := format:u8 type:u8 slot:u16 head_crc:u32 value_crc:u32 value_length:u32
- *             revision:f64 version:f64 expires_ms:f64 [text] [lease] value
+ *             revision:f64 version:f64 expires_ms:f64 [text] [lease | stamp] value
  *   text   := length:u16 utf8    -- the content type, if `type` is 255 (see content-type.ts)
  *   lease  := length:u8 ascii    -- the name of the key's lease, if `format` is 2 instead of 1
+ *   stamp                        -- see log-stamp.ts, if `format` is 3. Needs feature level 6.
  *
  * `head_crc` covers the key and the header, so it also detects a record stored under the wrong key. The value has its
  * own CRC32C, so overwriting or deleting a record need not checksum it. Accessors expect a row that passed `headFault`.
@@ -15,9 +16,11 @@ import type { KvRecord } from '../data/keys.ts';
 import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE, MAX_CONTENT_TYPE_BYTES } from './content-type.ts';
 import { CorruptStateError } from './corrupt-state-error.ts';
 import { hashPair } from './digest.ts';
+import { type LogStamp, readStamp, STAMP_BYTES, writeStamp } from './log-stamp.ts';
 
 const FORMAT = 1;
 const LEASED_FORMAT = 2;
+const STAMPED_FORMAT = 3;
 const HEAD_CRC_AT = 4;
 const VALUE_CRC_AT = 8;
 const VALUE_LENGTH_AT = 12;
@@ -45,12 +48,12 @@ function rowWith(value: ValueSource, valueAt: number): Buffer {
 export function encodeRecord(key: Uint8Array, fields: RecordFields, source: ValueSource): Buffer {
   const type = contentTypeCode(fields.contentType);
   const textLength = type === EXPLICIT_TYPE ? Buffer.byteLength(fields.contentType) : 0;
-  const { lease } = fields;
+  const { lease, stamp } = fields;
   const leaseAt = type === EXPLICIT_TYPE ? TEXT_AT + 2 + textLength : TEXT_AT;
-  const valueAt = lease === undefined ? leaseAt : leaseAt + 1 + lease.length;
+  const valueAt = leaseAt + (lease !== undefined ? 1 + lease.length : stamp !== undefined ? STAMP_BYTES : 0);
   const row = rowWith(source, valueAt);
   const value = Array.isArray(source) ? row.subarray(valueAt) : source;
-  row[0] = lease === undefined ? FORMAT : LEASED_FORMAT;
+  row[0] = lease !== undefined ? LEASED_FORMAT : stamp !== undefined ? STAMPED_FORMAT : FORMAT;
   row[1] = type;
   row[2] = fields.slot & 0xff;
   row[3] = fields.slot >>> 8;
@@ -64,6 +67,7 @@ export function encodeRecord(key: Uint8Array, fields: RecordFields, source: Valu
     row.write(fields.contentType, TEXT_AT + 2);
   }
   if (lease !== undefined) row[leaseAt] = row.write(lease, leaseAt + 1, lease.length, 'latin1');
+  else if (stamp !== undefined) writeStamp(row, leaseAt, stamp);
   row.writeUInt32LE(headCrc(key, row, valueAt), HEAD_CRC_AT);
   return row;
 }
@@ -87,11 +91,12 @@ function headCrc(key: Uint8Array, row: Buffer, valueAt: number): number {
 
 function valueStart(row: Buffer): number {
   const at = textEnd(row);
-  return row[0] === LEASED_FORMAT ? at + 1 + (row[at] ?? 0) : at;
+  if (row[0] === FORMAT) return at;
+  return at + (row[0] === LEASED_FORMAT ? 1 + (row[at] ?? 0) : STAMP_BYTES);
 }
 
 /** The size of the whole row, of which `row` need only have the header. */
-export const storedBytesOf = (row: Buffer): number => valueStart(row) + row.readUInt32LE(VALUE_LENGTH_AT);
+export const storedBytesOf = (row: Buffer): number => valueStart(row) + valueLengthOf(row);
 
 const textEnd = (row: Buffer): number => (row[1] === EXPLICIT_TYPE ? TEXT_AT + 2 + row.readUInt16LE(TEXT_AT) : TEXT_AT);
 
@@ -100,7 +105,7 @@ const textEnd = (row: Buffer): number => (row[1] === EXPLICIT_TYPE ? TEXT_AT + 2
  * @param cutBytes the length of a row whose end was not read
  */
 export function headFault(key: Uint8Array, row: Buffer, cutBytes?: number): string | null {
-  if (row.length > 0 && row[0] !== FORMAT && row[0] !== LEASED_FORMAT) return `unknown record format ${row[0]}`;
+  if (row.length > 0 && (row[0]! < FORMAT || row[0]! > STAMPED_FORMAT)) return `unknown record format ${row[0]}`;
   const hasLengths = row.length >= (row[1] === EXPLICIT_TYPE ? TEXT_AT + 2 : TEXT_AT);
   if (!hasLengths || (storedBytesOf(row) !== row.length && row.length !== cutBytes))
     return 'record lengths do not add up';
@@ -122,6 +127,9 @@ export const slotOf = (row: Buffer): number => row.readUInt16LE(2);
 export const revisionOf = (row: Buffer): number => row.readDoubleLE(REVISION_AT);
 export const versionOf = (row: Buffer): number => row.readDoubleLE(VERSION_AT);
 export const expiresOf = (row: Buffer): number => row.readDoubleLE(EXPIRES_AT);
+export const valueLengthOf = (row: Buffer): number => row.readUInt32LE(VALUE_LENGTH_AT);
+export const stampOf = (row: Buffer): LogStamp | undefined =>
+  row[0] === STAMPED_FORMAT ? readStamp(row, textEnd(row)) : undefined;
 export const leaseOf = (row: Buffer): string | undefined =>
   row[0] === LEASED_FORMAT ? row.toString('latin1', textEnd(row) + 1, valueStart(row)) : undefined;
 
@@ -151,7 +159,8 @@ export function decodeRecord(row: Buffer): KvRecord {
     version: row.readDoubleLE(VERSION_AT),
     expiresMs: row.readDoubleLE(EXPIRES_AT),
   };
-  return row[0] === LEASED_FORMAT ? { ...record, lease: leaseOf(row) } : record;
+  if (row[0] === FORMAT) return record;
+  return row[0] === LEASED_FORMAT ? { ...record, lease: leaseOf(row) } : Object.assign(record, { stamp: stampOf(row) });
 }
 
 /** Hashes the key and header, which includes the value's checksum, into `hash` (see digest.ts). */

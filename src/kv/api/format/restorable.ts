@@ -12,6 +12,7 @@ import { isReserved } from '../data/reserved-keys.ts';
 import { CONTENT_TYPE, MAX_STEP_KEYS, MAX_TXN_LIST_LENGTH, MAX_VALUE_BYTES } from '../limits/cluster-limits.ts';
 import { recordedResult } from './idempotency-codec.ts';
 import { isValidReserved } from './lease-codec.ts';
+import { stampFault } from './log-stamp.ts';
 import type { PageItem } from './page-codec.ts';
 import { decodeRecord } from './record-codec.ts';
 
@@ -71,9 +72,10 @@ const recorded = z.discriminatedUnion('kind', [
 export function restoreFault({ kind, key, row }: StoredItem): string | null {
   if (kind === 'idempotency') return hasValidResult(row) ? null : 'an idempotency record with an invalid result';
   const record = decodeRecord(row);
-  const { value, contentType, version, lease } = record;
+  const { value, contentType, version, lease, stamp, expiresMs } = record;
   if (isReserved(key) && !isValidReserved(key, record)) return 'an invalid record of a lease or lock';
   if (lease !== undefined && !LEASE_NAME.test(lease)) return 'a record with an invalid lease';
+  if (stamp !== undefined && stampFault(key, value, stamp, expiresMs > 0) !== null) return 'an invalid record of a log';
   if (value.length > MAX_VALUE_BYTES) return `a value of ${value.length} bytes`;
   if (!CONTENT_TYPE.test(contentType)) return 'a record with an invalid content type';
   return version >= 1 && version <= MAX_VERSION ? null : `a record with the version ${version}`;

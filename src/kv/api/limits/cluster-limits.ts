@@ -83,7 +83,8 @@ export const EVENTS_KEPT = 1_000;
 export const MIN_LEASE_TTL_MS = 1_000;
 /** Maximum number of keys and locks that are attached to one lease. */
 export const MAX_LEASE_KEYS = 999;
-export const MAX_LOCK_WAIT_MS = 3_600_000;
+/** How long a request may wait for a lock, or for the next entry of a log. */
+export const MAX_WAIT_MS = 3_600_000;
 export const MAX_LOCK_HOLDER_BYTES = 16_384;
 /** Maximum size of a lock's queue. Each waiter takes about 100 bytes plus its `holder` text. */
 export const MAX_LOCK_QUEUE_BYTES = 1_048_576;
@@ -98,3 +99,6 @@ export const MAX_POINT_INTERVAL_MS = 86_400_000;
 export const DEFAULT_LATENCY_MS = 50;
 /** The highest latency limit that a node or a plan can have. */
 export const MAX_PLAN_LATENCY_MS = 60_000;
+
+/** A trim and `GET /v1/logs` read all consumers of a log. */
+export const MAX_LOG_CONSUMERS = 10_000;

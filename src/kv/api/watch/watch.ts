@@ -14,6 +14,8 @@ export interface WatchRequest {
   readonly cursor: string | null;
   /** Sends the current keys first. Ignored with a cursor. */
   readonly initial: boolean;
+  /** Sends no `progress`, so that an idle watch costs nothing. */
+  readonly omitsProgress?: boolean;
   /** The size of the largest value to expect, for which memory is reserved. */
   readonly valueBytes?: number;
   /** Encodes an event. Events are queued as text, so that they do not retain the pages they were read from. */

@@ -23,6 +23,8 @@ const ENDINGS = {
   interrupted: { maybeApplied: true, retry: 'deadline' },
   /** A node cannot serve the request now, or a proxy limits the rate. */
   declined: { maybeApplied: false, retry: 'deadline' },
+  /** A node has reached a limit that a retry is unlikely to cure. Another node may have room. */
+  full: { maybeApplied: false, retry: 'each address' },
   /** A node, or a proxy in front of it, gave up waiting. */
   undecided: { maybeApplied: true, retry: 'deadline' },
   /** A node reported an internal error, or its response cannot be decoded. */
@@ -79,6 +81,7 @@ function retryAfterMs(response: HttpResponse): number {
 function classifyProblem(problem: Problem, response: HttpResponse): FailedAttempt {
   // Every node would respond the same until an operator frees space.
   if (problem.reason === 'disk_full') return ended('rejected', problem);
+  if (problem.reason === 'watch_limit') return ended('full', problem);
   switch (problem.code) {
     case 'no_leader':
     case 'slot_moving':

@@ -17,6 +17,8 @@ const MAX_SERVER_TIMEOUT_MS = 60_000;
 const REFRESH_TIMEOUT_MS = 3_000;
 /** If a read that any node can serve takes longer than this, the client checks whether its node is frozen. */
 const SLOW_READ_MS = 200;
+/** During a longer wait, the client probes the node that holds the request. */
+const MAX_UNMONITORED_WAIT_MS = 10_000;
 
 function targetOf(call: Call, nominalMs: number): string {
   const serverMs = Math.min(MAX_SERVER_TIMEOUT_MS, Math.max(nominalMs - RESPONSE_MARGIN_MS, nominalMs / 2));
@@ -65,7 +67,9 @@ export class Dispatcher {
       call.safety === 'read' && call.slot === undefined && !call.waitMs && plan.avoid === null && directory.size > 1;
     const attempt = await (mayMove
       ? this.#exchangeUnlessFrozen(call, target, plan)
-      : this.#exchange(call, target, plan));
+      : (call.waitMs ?? 0) > MAX_UNMONITORED_WAIT_MS
+        ? this.#exchangeMonitored(call, target, plan)
+        : this.#exchange(call, target, plan));
     if (needsWitnesses && (call.stream || clock.monotonicMs() - this.#createdMs > SHORT_LIVED_MS))
       directory.requireMap();
     // A client whose endpoints have never worked reports that, instead of hiding it by using other nodes.
@@ -111,6 +115,20 @@ export class Dispatcher {
     timer.cancel();
     // This unsubscribes from the caller's signal, which an open stream still needs.
     if (attempt.kind !== 'response' || attempt.response.stream === undefined) stop.abort();
+    return attempt;
+  }
+
+  async #exchangeMonitored(call: Call, target: string, plan: AttemptPlan): Promise<Attempt> {
+    const { directory, probes } = this.#options;
+    const base = plan.base ?? directory.pick(call.slot ?? null, plan.avoid);
+    const stop = childController(plan.signal);
+    const endMonitoring = probes.monitor(base, () => {
+      directory.recordFailure(base, call.slot ?? null, 'suspect');
+      stop.abort(new Error('the node does not respond'));
+    });
+    const attempt = await this.#exchange(call, target, { ...plan, base, signal: stop.signal });
+    endMonitoring();
+    stop.abort(null);
     return attempt;
   }
 

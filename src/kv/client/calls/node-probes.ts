@@ -1,6 +1,6 @@
 /**
  * Probes the health endpoints of nodes, to decide whether a call should be retried on another node. That is done only
- * if a call is slow or a node has reported a shard as lost.
+ * if a call is slow or waits for long, or a node has reported a shard as lost.
  */
 import type { ClientClock } from '../system-ports.ts';
 import type { HttpResponse, HttpSend } from '../transport/http-send.ts';
@@ -11,6 +11,8 @@ import { probe } from './probe.ts';
 const PROBE_TIMEOUT_MS = 300;
 /** How long the result of a round of probes is used. */
 const RESULT_MS = 1_000;
+/** How often a node that holds long polls is probed, and how long it has to respond. */
+const HOLDING = { intervalMs: 5_000, timeoutMs: 2_500 } as const;
 
 interface NodeProbesOptions {
   readonly send: HttpSend;
@@ -27,6 +29,8 @@ export class NodeProbes {
    * first report that the shard is lost, instead of trying every node again.
    */
   readonly #lostUntilMs = new Map<string, number>();
+  /** By address: the long polls that the node holds, and the timer of its next probe. */
+  readonly #holding = new Map<string, { readonly polls: Set<() => void>; timer?: { cancel(): void } }>();
 
   constructor(options: NodeProbesOptions) {
     this.#options = options;
@@ -40,6 +44,31 @@ export class NodeProbes {
     const other = this.#options.directory.pick(null, base);
     const [own, others] = await Promise.all([this.#probe(base, '/livez'), this.#probe(other, '/livez')]);
     return own === null && others !== null;
+  }
+
+  /**
+   * Calls `onSilent` if the node stops responding while it holds a long poll, which would otherwise be noticed only at
+   * the end of the wait. All polls at a node share its probes. Returns a function to call when the poll has ended.
+   */
+  monitor(base: string, onSilent: () => void): () => void {
+    const node = this.#holding.get(base) ?? { polls: new Set<() => void>() };
+    const schedule = (): void => {
+      node.timer = this.#options.clock.after(HOLDING.intervalMs, async () => {
+        const response = await this.#probe(base, '/livez', HOLDING.timeoutMs);
+        if (this.#holding.get(base) !== node) return;
+        schedule();
+        if (response === null) for (const end of node.polls) end();
+      });
+    };
+    if (node.polls.size === 0) schedule();
+    this.#holding.set(base, node);
+    node.polls.add(onSilent);
+    return () => {
+      node.polls.delete(onSilent);
+      if (node.polls.size > 0) return;
+      node.timer?.cancel();
+      this.#holding.delete(base);
+    };
   }
 
   /**
@@ -77,8 +106,8 @@ export class NodeProbes {
     return addresses;
   }
 
-  #probe(base: string, path: string): Promise<HttpResponse | null> {
+  #probe(base: string, path: string, timeoutMs: number = PROBE_TIMEOUT_MS): Promise<HttpResponse | null> {
     const { send, identity } = this.#options;
-    return probe(send, identity.id, { url: base + path, timeoutMs: PROBE_TIMEOUT_MS });
+    return probe(send, identity.id, { url: base + path, timeoutMs });
   }
 }

@@ -1,4 +1,5 @@
 /** Lists, counts and deletes ranges of keys. */
+
 import {
   BOOLEAN,
   BYTES,
@@ -11,6 +12,7 @@ import {
   NUMBER,
   type OptionTypes,
 } from '../arguments.ts';
+import type { Call } from '../calls/call.ts';
 import type { ClientContext } from '../context.ts';
 import { clientError, clusterReplaced } from '../errors.ts';
 import { encodeBytes } from '../key-path.ts';
@@ -160,13 +162,14 @@ export async function deleteRange(
 ): Promise<number> {
   checkOptions(options, { ...CALL_OPTIONS, onProgress: FUNCTION });
   const query = deletionQuery(range);
-  const call = { method: 'DELETE', path: '/v1/kv', query, safety: 'repeatable' } as const;
+  let call: Call = { method: 'DELETE', path: '/v1/kv', query, safety: 'repeatable' };
   for (let total = 0; ;) {
-    const { deleted, more } = await context.caller.call(call, options, (response) =>
-      readView<{ deleted: number; more: boolean }>(response, 'deleted'),
+    const { deleted, more, cursor } = await context.caller.call(call, options, (response) =>
+      readView<{ deleted: number; more: boolean; cursor?: string }>(response, 'deleted'),
     );
     total += deleted;
     options.onProgress?.(total);
     if (!more) return total;
+    if (cursor !== undefined) call = { ...call, query: [...query, `cursor=${cursor}`], bound: true };
   }
 }

@@ -1,146 +1,113 @@
-/**
- * Reads a log in rounds: first the counter, then the entries up to the counter's value. An entry commits together with
- * the counter, so any of those entries that the list lacks has been removed, however many appends run meanwhile.
- * The reader keeps only its position, and so needs no watch history.
- */
-import { parseInt64 } from '../../api/data/counter.ts';
-import { entryKey, positionOf } from '../../api/data/log-keys.ts';
-import { childController, endingWith, sleep } from '../abort.ts';
+/** Reads a log page by page. The server detects gaps and waits for entries, so a reader only passes on its cursor. */
+import { childController, sleep } from '../abort.ts';
 import { backoffMs } from '../calls/backoff.ts';
 import type { ClientContext } from '../context.ts';
-import { clientError, clusterReplaced, isTransient, LogTruncated, type QuorateError } from '../errors.ts';
-import type { KeyClient } from '../keys/key-client.ts';
-import { MAX_PAGE_SIZE } from '../keys/ranges.ts';
-import type { CallOptions, ListedKey, ListedPage } from '../types.ts';
-import { AppendTrigger } from './append-trigger.ts';
+import { clusterReplaced, isTransient, LogTruncated, QuorateError } from '../errors.ts';
+import type { CallOptions } from '../types.ts';
+import { fetchEntries, type LogEntry, type LogPage } from './log-calls.ts';
 
 /** A position, as an integer or a decimal string. */
 export type PositionInput = string | number | bigint;
 
-export interface LogEntry<T = Buffer> extends ListedKey<T> {
-  /** A decimal string, from 1. */
-  readonly position: string;
-}
-
 export interface LogReadOptions extends CallOptions {
-  /** Start with the entry that follows this position. Default: 0, so a trimmed log throws `log_truncated`. */
+  /**
+   * Start after this position or cursor, with the `'oldest'` entry that is left, or after the `'latest'`.
+   * Default: 0, so a trimmed log throws `log_truncated`.
+   */
   readonly after?: PositionInput | undefined;
   /** Wait for more entries, through any outage. */
   readonly follow?: boolean | undefined;
-  /** With `follow`: called once per outage that outlasts the timeout. The reader keeps trying. */
+  /**
+   * With `follow`: called once per outage that outlasts the timeout, and when no node has room for another waiting
+   * reader. The reader keeps trying. Without this function, the lack of room is an error.
+   */
   readonly onStale?: ((error: QuorateError) => void) | undefined;
 }
 
-/** Returns the last position of a log, or 0 if it has never had an entry. */
-export async function readHead(client: KeyClient, log: Buffer, options: CallOptions): Promise<bigint> {
-  const counter = await client.get(log, options);
-  const head = counter === null ? 0n : parseInt64(counter.value.toString('latin1'));
-  if (head !== null && head >= 0n) return head;
-  throw clientError('not_a_number', `${log} is not a log: the value of that key is not a position`);
-}
+/** How long a node holds a follower's request. Many proxies close a connection that has been silent for a minute. */
+const WAIT_MS = 55_000;
+/** How often a follower reads while it may not wait. */
+const POLL_MS = 1_000;
 
 export class LogReader {
   readonly #context: ClientContext;
-  readonly #client: KeyClient;
   readonly #log: Buffer;
   readonly #options: LogReadOptions;
-  readonly #abandoned = new AbortController();
-  /** The position of the last entry that the consumer has received. */
-  #position: bigint;
   /** Set by the first response. Aborts when the client leaves the cluster that responded. */
   #moved: AbortSignal | undefined;
+  /** The cursor of the last page, if that page reached the end of the log. */
+  #end: string | undefined;
+  #isPolling = false;
 
-  constructor(context: ClientContext, client: KeyClient, log: Buffer, after: bigint, options: LogReadOptions) {
+  /** @param options without `after`. Its signal must also abort when the client is closed. */
+  constructor(context: ClientContext, log: Buffer, options: LogReadOptions) {
     this.#context = context;
-    this.#client = client;
     this.#log = log;
-    this.#position = after;
     this.#options = options;
   }
 
-  /** Throws the signal's reason when it aborts. With `follow`, ends when the client is closed. */
-  entries<T>(decode: (entry: LogEntry) => LogEntry<T>): AsyncGenerator<LogEntry<T>, void, void> {
-    return endingWith(this.#read(decode), this.#abandoned);
-  }
-
-  async *#read<T>(decode: (entry: LogEntry) => LogEntry<T>): AsyncGenerator<LogEntry<T>, void, void> {
-    const { closed } = this.#context;
-    const { follow = false, timeoutMs } = this.#options;
-    closed.throwIfAborted();
-    const stop = childController(this.#options.signal, closed, this.#abandoned.signal);
-    const call = { timeoutMs, signal: stop.signal };
-    const trigger = new AppendTrigger(this.#context, this.#client, this.#log, call);
-    try {
-      for (let previousHead = 0n; ;) {
-        trigger.beginRound();
-        const head = await this.#request(() => readHead(this.#client, this.#log, call), stop.signal);
-        if (head < previousHead) {
-          const detail = `the counter of the log ${this.#log} was deleted or lowered from ${previousHead} to ${head}`;
-          throw new LogTruncated(detail, '0');
-        }
-        for await (const entries of this.#pagesUpTo(head, call)) {
-          for (const entry of entries) {
-            stop.signal.throwIfAborted();
-            const position = BigInt(entry.position);
-            this.#checkNoneMissing(position - 1n);
-            this.#position = position;
-            yield decode(entry);
-          }
-        }
-        this.#checkNoneMissing(head);
-        if (!follow) return;
-        await trigger.nextRound(head > previousHead);
-        previousHead = head;
-      }
-    } catch (error) {
-      // Without `follow`, a quiet end after `close()` would look like the end of the log.
-      const isEnd = this.#abandoned.signal.aborted || (follow && closed.aborted);
-      if (!isEnd) throw error;
-    } finally {
-      stop.abort();
-    }
-  }
-
-  /** Yields the stored entries after the reader's position and up to `head`, without the other keys between them. */
-  async *#pagesUpTo(head: bigint, call: CallOptions): AsyncGenerator<LogEntry[], void, void> {
-    if (head <= this.#position) return;
-    const start = entryKey(this.#log, this.#position + 1n);
-    const end = Buffer.concat([entryKey(this.#log, head), Buffer.of(0)]);
-    // These entries no longer change, so a page need not be the state at one instant, which could delay appends.
-    const list = { ...call, start, end, atomic: false, pageSize: MAX_PAGE_SIZE };
-    let cursor: string | null = null;
-    do {
-      const page: ListedPage = await this.#request(() => this.#client.listPage({ ...list, cursor }), call.signal);
-      yield page.items.flatMap((item) => {
-        const position = positionOf(this.#log, item.key);
-        return position === null ? [] : { position: String(position), ...item, value: item.value! };
-      });
-      cursor = page.cursor;
-    } while (cursor !== null);
-  }
-
-  #checkNoneMissing(upTo: bigint): void {
-    if (upTo <= this.#position) return;
-    const first = this.#position + 1n;
-    const entries = first === upTo ? `entry ${first}` : `entries ${first} to ${upTo}`;
-    throw new LogTruncated(`the log ${this.#log} no longer has the ${entries}`, String(upTo));
-  }
-
-  /** Makes a call. A follower repeats it through an outage, unless it is the first, so that a wrong endpoint is noticed. */
-  async #request<T>(call: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  /** A follower repeats the request through an outage, unless it is the first, so that a wrong endpoint is noticed. */
+  async next(after: string): Promise<LogPage> {
     const { clock, identity, random } = this.#context;
-    for (let failures = 0; ; failures++) {
+    const { follow = false, onStale, signal, timeoutMs } = this.#options;
+    let waitMs = follow && after === this.#end ? WAIT_MS : 0;
+    for (let failures = 0; ; waitMs = 0) {
       try {
-        const result = await call();
+        const page = await fetchEntries(this.#context, this.#log, { after, waitMs }, { signal, timeoutMs });
         this.#moved ??= identity.moved;
-        if (!this.#moved.aborted) return result;
+        this.#end = (page.entries.at(-1)?.position ?? page.last) === page.last ? page.cursor : undefined;
+        this.#isPolling &&= waitMs === 0 || page.entries.length > 0;
+        if (!this.#moved.aborted) return page;
       } catch (error) {
-        if (!this.#options.follow || this.#moved === undefined || !isTransient(error)) throw error;
-        if (failures === 0) this.#options.onStale?.(error as QuorateError);
+        if (!(error instanceof QuorateError)) throw error;
+        if (error.code === 'log_truncated') throw new LogTruncated(error.detail, error.problem.resumeAfter!);
+        if (!follow || this.#moved === undefined || !isTransient(error)) throw error;
+        if (error.problem.reason === 'watch_limit') await this.#poll(error);
+        // The wait has used up the time for retries, so only the failure of the next request shows an outage.
+        else if (waitMs === 0 && failures++ === 0) onStale?.(error);
       }
-      // A restored cluster may lack the latest entries, and give their positions to others, which the reader would skip.
+      // The entries from before feature level 6 have no times, so their cursors would not reveal a restored backup.
       if (this.#moved.aborted) throw clusterReplaced();
-      await sleep(clock, backoffMs(failures, random), signal);
+      if (failures > 0) await sleep(clock, backoffMs(failures - 1, random), signal);
     }
+  }
+
+  async #poll(rejection: QuorateError): Promise<void> {
+    const { onStale, signal } = this.#options;
+    if (onStale === undefined) throw rejection;
+    if (!this.#isPolling) onStale(rejection);
+    this.#isPolling = true;
+    await sleep(this.#context.clock, POLL_MS, signal);
+  }
+}
+
+/** Throws the signal's reason when it aborts. Ends when `abandoned` aborts, and with `follow` when the client is closed. */
+export async function* readEntries<T>(
+  context: ClientContext,
+  log: Buffer,
+  options: LogReadOptions & { readonly after: string },
+  decode: (entry: LogEntry) => LogEntry<T>,
+  abandoned: AbortSignal,
+): AsyncGenerator<LogEntry<T>, void, void> {
+  const { closed } = context;
+  const { follow = false } = options;
+  closed.throwIfAborted();
+  const stop = childController(options.signal, closed, abandoned);
+  const reader = new LogReader(context, log, { ...options, signal: stop.signal });
+  try {
+    let page = await reader.next(options.after);
+    for (const { last } = page; ; page = await reader.next(page.cursor)) {
+      for (const entry of page.entries) {
+        stop.signal.throwIfAborted();
+        yield decode(entry);
+        if (!follow && entry.position === last) return;
+      }
+      if (!follow && page.entries.length === 0) return;
+    }
+  } catch (error) {
+    // Without `follow`, a quiet end after `close()` would look like the end of the log.
+    if (!abandoned.aborted && !(follow && closed.aborted)) throw error;
+  } finally {
+    stop.abort();
   }
 }

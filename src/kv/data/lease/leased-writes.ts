@@ -57,6 +57,7 @@ export function isLeasedPut(request: KvRequest): request is LeasedPut {
     case 'incr':
     case 'touch':
     case 'append':
+    case 'copy':
     case 'splice':
     case 'attach':
     case 'acquire':
@@ -193,7 +194,8 @@ export class LeasedWrites {
 
   async #putAll(puts: readonly QueuedPut[], mayPrune = true): Promise<void> {
     const outcome = await this.#attempt(puts, mayPrune);
-    const hasProtectedKey = outcome.kind === 'failed' && ['lock_held', 'read_only'].includes(outcome.error.code);
+    const hasProtectedKey =
+      outcome.kind === 'failed' && ['lock_held', 'log_protected', 'read_only'].includes(outcome.error.code);
     if ((isFull(outcome) || hasProtectedKey) && puts.length > 1) {
       // Some of the keys may still fit, and a put to a protected key must not fail the others. A full lease has been pruned.
       const half = puts.length >> 1;

@@ -278,8 +278,8 @@ function likelyShare(keys: number, slots: SlotRanges): number {
 
 function withTimeLeft(items: readonly ListItem[], nowMs: number): TimedItem[] {
   // Copying the fields with a spread would take several times as long.
-  return items.map(({ key, value, contentType, revision, version, expiresMs, lease }) => {
+  return items.map(({ key, value, contentType, revision, version, expiresMs, lease, stamp }) => {
     const expiresInMs = expiresMs === 0 ? null : Math.max(1, expiresMs - nowMs);
-    return { key, value, contentType, revision, version, expiresMs, lease, expiresInMs };
+    return { key, value, contentType, revision, version, expiresMs, lease, stamp, expiresInMs };
   });
 }

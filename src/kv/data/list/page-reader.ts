@@ -105,6 +105,9 @@ export const listItemSchema = z.object({
   version: z.number(),
   expiresMs: z.number(),
   lease: z.string().optional(),
+  stamp: z
+    .object({ isCounter: z.boolean(), createdMs: z.number(), previousMs: z.number(), appendedMs: z.number() })
+    .optional(),
 });
 
 /** Null if the replica cannot serve the request now. */

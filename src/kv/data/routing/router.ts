@@ -56,8 +56,12 @@ const rangesOf = (request: RoutedRequest): LockRange[] =>
   (request.kind === 'txn' && request.part.ranges?.map(lockRange)) || [];
 
 /** Names what may need a higher feature level, for the error. An increment without bounds needs none. */
-const featureOf = ({ kind }: RoutedRequest): string =>
-  kind === 'txn' ? 'an operation of this request' : kind === 'incr' ? 'incr with min or max' : kind;
+const FEATURES: Partial<Record<RoutedRequest['kind'], string>> = {
+  txn: 'an operation of this request',
+  incr: 'incr with min or max',
+  copy: 'log_stamp',
+};
+const featureOf = ({ kind }: RoutedRequest): string => FEATURES[kind] ?? kind;
 
 export class Router {
   readonly #options: RouterOptions;

@@ -36,7 +36,9 @@ export class WatchService {
   /** Counts the events sent since the node started, by kind. */
   readonly eventCounts = { put: 0, delete: 0, expire: 0, synced: 0, reset: 0, progress: 0, error: 0 };
   readonly #options: WatchServiceOptions & WatcherOptions;
-  readonly #watchers = new FairSet<Watcher>();
+  readonly #watchers = new Set<Watcher>();
+  /** What counts against the limits: the watches of clients, and the requests that wait for a shared watch. */
+  readonly #places = new FairSet<Pick<Watcher, 'end'>>();
   /** The numbers of shards and retired shards. Most maps only move slots, and need not visit every watcher. */
   #shardCounts = '';
   #closed = false;
@@ -47,16 +49,49 @@ export class WatchService {
       feeds: new ShardFeeds(options),
       turnBudget: new TurnBudget(options.clock),
       refreshMap: sharedRead(options.clock, MAP_READ_GAP_MS, () => this.#readMap()),
-      onClose: (watcher) => this.#watchers.delete(watcher),
+      onClose: (watcher) => {
+        this.#watchers.delete(watcher);
+        this.#places.delete(watcher);
+      },
     };
     options.maps.onChange(() => this.#onMapChange());
   }
 
   get watcherCount(): number {
-    return this.#watchers.size;
+    return this.#places.size;
   }
 
-  async watch(request: WatchRequest, context: RequestContext): Promise<Result<WatchStream>> {
+  watch(request: WatchRequest, context: RequestContext): Promise<Result<WatchStream>> {
+    return this.#watch(request, context, false);
+  }
+
+  /** Opens a watch that serves several requests. Each of them calls `admit`, so the watch itself does not count. */
+  watchShared(request: WatchRequest, timeoutMs: number): Promise<Result<WatchStream>> {
+    return this.#watch(request, { timeoutMs, noForward: false, requestId: '' }, true);
+  }
+
+  /**
+   * Counts a waiting request as one watch, until it calls `release`.
+   * @param displaced called if the request must make room for that of another client
+   */
+  admit(allowance: Allowance, displaced: (error: ApiError) => void): Result<{ release(): void }> {
+    const overload = this.#makeRoom(allowance);
+    if (overload !== null) {
+      const detail = `${overload}, and a read that waits counts as a watch`;
+      return { ok: false, error: { code: 'overloaded', detail, reason: 'watch_limit' } };
+    }
+    const release = (): void => this.#places.delete(place);
+    const place = {
+      end(error: ApiError): void {
+        release();
+        displaced(error);
+      },
+    };
+    this.#places.add(place, allowance.client);
+    return ok({ release });
+  }
+
+  async #watch(request: WatchRequest, context: RequestContext, isShared: boolean): Promise<Result<WatchStream>> {
     const { maps, outages } = this.#options;
     const unavailable = maps.noMapError ?? maps.levelError;
     if (unavailable !== null) return { ok: false, error: this.#closed ? SHUTTING_DOWN : unavailable };
@@ -75,15 +110,16 @@ export class WatchService {
     const rejection = this.#closed ? SHUTTING_DOWN : outage;
     if (rejection !== null) return { ok: false, error: rejection };
     const allowance = context.allowance ?? UNLIMITED;
-    const overload = this.#makeRoom(allowance);
+    const overload = isShared ? null : this.#makeRoom(allowance);
     if (overload !== null) return fail('overloaded', overload);
 
     const encode = (event: WatchEvent): string => {
-      this.eventCounts[event.kind]++;
+      if (!isShared) this.eventCounts[event.kind]++;
       return request.encode(event);
     };
     const watcher = new Watcher(this.#options, { ...request, filter, encode }, codec, context);
-    this.#watchers.add(watcher, allowance.client);
+    this.#watchers.add(watcher);
+    if (!isShared) this.#places.add(watcher, allowance.client);
     const error = await watcher.start(cursor);
     if (error === null) return ok(watcher);
     watcher.close();
@@ -105,12 +141,12 @@ export class WatchService {
   /** Returns why there is no room for another watch, or null. At the limit, the client with the most loses one. */
   #makeRoom({ client, maxWatches }: Allowance): string | null {
     const { maxWatchers, maxStreams } = this.#options;
-    if (this.#watchers.countOf(client) >= maxWatches) return `the token's role allows ${maxWatches} watches per node`;
-    if (this.#watchers.size < Math.min(maxWatchers, maxStreams())) return null;
-    const victim = this.#watchers.victimFor(client);
+    if (this.#places.countOf(client) >= maxWatches) return `the token's role allows ${maxWatches} watches per node`;
+    if (this.#places.size < Math.min(maxWatchers, maxStreams())) return null;
+    const victim = this.#places.victimFor(client);
     victim?.end(DISPLACED);
     if (victim !== undefined) return null;
-    return this.#watchers.size >= maxWatchers
+    return this.#places.size >= maxWatchers
       ? `this node has reached limits.watchers (${maxWatchers})`
       : "too many watches; raise the node's open file limit (ulimit -n) or memory";
   }

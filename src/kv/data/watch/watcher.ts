@@ -84,7 +84,7 @@ export class Watcher implements WatchStream {
         : await startAtCursor(this.#options, filter, cursor, deadline);
     if (!start.ok) return start.error;
     if (cursor === UNSYNCED) this.#send('reset');
-    if (this.#progressTimer === null && !this.#queue.isEnded) this.#scheduleProgress();
+    if (this.#progressTimer === null && !this.#queue.isEnded && !this.#request.omitsProgress) this.#scheduleProgress();
     this.#run(start.value).catch(this.#crashed);
     return null;
   }

@@ -1,12 +1,12 @@
 /** Distributes an uploaded page of backup records to the shards that own their slots. */
 
 import { DecodeError } from '../../../raft/byte-reader.ts';
-import { type Restore, type ShardMap, SLOT_COUNT, shardName } from '../../../shardctrl/index.ts';
+import { LEVEL_6, type Restore, type ShardMap, SLOT_COUNT, shardName } from '../../../shardctrl/index.ts';
 import { decodeStoredItem, shiftExpiry, splitRecords } from '../../api/format/backup-page.ts';
 import { idempotencyExpires } from '../../api/format/idempotency-codec.ts';
-import { setRevision } from '../../api/format/record-codec.ts';
+import { setRevision, stampOf } from '../../api/format/record-codec.ts';
 import { MAX_DURATION_MS } from '../../api/limits/cluster-limits.ts';
-import { type Failure, fail } from '../../api/result.ts';
+import { type Failure, fail, upgradeRequired } from '../../api/result.ts';
 import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.ts';
 import type { ShardClient } from '../../cluster/replica/shard-client.ts';
 import type { Throttle } from '../../cluster/throttle/throttle.ts';
@@ -43,7 +43,7 @@ export async function loadPage(
 }
 
 /** Validates the records, gives them their new revision and expiry time, and drops expired idempotency records. */
-function partition(page: Buffer, { shards }: ShardMap, { revision, clockMs, shiftMs }: Restore) {
+function partition(page: Buffer, { shards, level }: ShardMap, { revision, clockMs, shiftMs }: Restore) {
   const parts = shards.map(({ id, slots }) => ({ id, slots, records: [] as Buffer[] }));
   const partOfSlot = new Uint16Array(SLOT_COUNT);
   for (const [i, { slots }] of parts.entries()) for (const [first, last] of slots) partOfSlot.fill(i, first, last + 1);
@@ -51,6 +51,7 @@ function partition(page: Buffer, { shards }: ShardMap, { revision, clockMs, shif
     for (const record of splitRecords(page)) {
       const item = decodeStoredItem(record);
       const { kind, slot, key, row } = item;
+      if (kind === 'key' && level < LEVEL_6 && stampOf(row) !== undefined) return upgradeRequired('a backup with logs');
       // A forged record must not live longer than one that a request creates.
       shiftExpiry(item, shiftMs, clockMs + (kind === 'key' ? MAX_DURATION_MS : IDEMPOTENCY_TTL_MS));
       if (kind === 'key') setRevision(key, row, revision);

@@ -1,6 +1,8 @@
 /** The commands on whole databases. They work on the part that the token may use, and are not atomic. */
+
 import { createHash } from 'node:crypto';
 import { type Access, toWrite } from '../../api/auth/access.ts';
+import { isProtectedKey } from '../../api/errors.ts';
 import { collectionTypeOf } from '../../api/format/collection-codec.ts';
 import type { ApiError, KvRequest, ListedItem } from '../../api/index.ts';
 import { UNLIMITED, workOf } from '../../api/limits/allowance.ts';
@@ -145,8 +147,8 @@ async function countKeys(session: Session, _args: Args, context: ServeContext): 
 type Listed = Pick<ListedItem, 'key' | 'revision'>;
 
 /**
- * Repeats the deletions that fail, as long as others succeed. Returns the error otherwise, which is `lock_held` only if
- * nothing but held locks is left.
+ * Repeats the deletions that fail, as long as others succeed. Returns the error otherwise, which is that of a protected
+ * key only if nothing else is left.
  *
  * A delayed attempt could arrive after the reply, and delete a newer value. So a deletion names the revision that was
  * listed, which is cheaper than an idempotency key. It gets one only if the key has changed since.
@@ -163,7 +165,7 @@ async function deleteAll(session: Session, keys: readonly Listed[], context: Ser
   while (left.length > 0) {
     const outcomes = await session.node.kv.batch(left, { ...context, isRepeatable: true, isUnordered: true });
     const errors = outcomes.flatMap((outcome) => (outcome.kind === 'failed' ? [outcome.error] : []));
-    if (errors.length === left.length) return errors.find(({ code }) => code !== 'lock_held') ?? errors[0]!;
+    if (errors.length === left.length) return errors.find((error) => !isProtectedKey(error)) ?? errors[0]!;
     // Deletions on an unreachable shard have waited for the whole timeout, and would only do so again.
     const unreachable = session.node.kv.unreachableShards().map((shard) => `s${shard}`);
     const outage = errors.find(({ shard = '' }) => unreachable.includes(shard));
@@ -182,12 +184,12 @@ async function deleteAll(session: Session, keys: readonly Listed[], context: Ser
 
 /**
  * Passes over the keys once. Starting each page at the first key would never end while other clients write. A held lock
- * cannot be deleted, and is reported after all other keys are gone.
+ * or a log's counter cannot be deleted, and is reported after all other keys are gone.
  */
 async function deleteKeys(session: Session, walk: KeyWalk, context: ServeContext): Promise<void> {
   const allowance = context.allowance ?? UNLIMITED;
   const [memory, work] = [allowance.reservation('redis keys'), allowance.work('redis flush')];
-  let heldLock: ApiError | undefined;
+  let protectedKey: ApiError | undefined;
   while (walk.position !== null) {
     const listed = (await walk.next(PAGE_KEYS, context)).map(({ key, revision }) => ({ key, revision }));
     if (!memory.trySet(listed.reduce((sum, { key }) => sum + key.length + 4 * ELEMENT_BYTES, 0)))
@@ -199,11 +201,11 @@ async function deleteKeys(session: Session, walk: KeyWalk, context: ServeContext
       allowance.countOperations(batch.length);
       const error = hasRoom ? await deleteAll(session, batch, context) : work.rejection;
       work.set(0);
-      if (error?.code === 'lock_held') heldLock ??= error;
+      if (error !== null && isProtectedKey(error)) protectedKey ??= error;
       else if (error !== null) throw new CommandError(errorReply(error));
     }
   }
-  if (heldLock !== undefined) throw new CommandError(errorReply(heldLock));
+  if (protectedKey !== undefined) throw new CommandError(errorReply(protectedKey));
 }
 
 /** ASYNC waits too: in Valkey it only defers freeing the memory, and the keys are gone when it replies. */

@@ -10,7 +10,9 @@
  * fewer steps, or skip failed steps. Sharing a commit must not change a step's result, so a step fails only for an
  * error that it would also have met alone. See docs/design/redis.md.
  */
+
 import { type Caller, toRead, toWrite } from '../../api/auth/access.ts';
+import { isProtectedKey } from '../../api/errors.ts';
 import type { ApiError, RequestContext } from '../../api/index.ts';
 import { READ_COPIES, type Reservation } from '../../api/limits/allowance.ts';
 import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../api/limits/cluster-limits.ts';
@@ -372,9 +374,9 @@ export class OptimisticCommit {
       error.code === 'no_leader' &&
       !this.#isOver(DEADLINE_SLACK_MS) &&
       !live.some((step) => this.#dependsOnShard(step, error));
-    // Fewer steps may fit the size limit, or may not write a held lock or a read-only key. A shard whose disk is
+    // Fewer steps may fit the size limit, or may not write a held lock, a log or a read-only key. A shard whose disk is
     // full still serves the steps that only read or delete.
-    const isOfSomeSteps = error.code === 'lock_held' || error.code === 'read_only' || error.reason === 'disk_full';
+    const isOfSomeSteps = isProtectedKey(error) || error.code === 'read_only' || error.reason === 'disk_full';
     if ((isTooLarge || hasUnknownCause || isOfSomeSteps) && live.length > 1)
       return this.#truncate(steps.indexOf(live[live.length >> 1]!));
     const failure = errorReply(error);

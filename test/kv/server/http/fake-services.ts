@@ -41,6 +41,10 @@ export class FakeKv implements KvService {
   leases = new Proxy({} as KvService['leases'], {
     get: () => async () => ({ ok: false, error: { code: 'unavailable', detail: 'no leases' } }),
   });
+  /** So are logs. */
+  logs = new Proxy({} as KvService['logs'], {
+    get: () => async () => ({ ok: false, error: { code: 'unavailable', detail: 'no logs' } }),
+  });
   readonly records = new Map<string, Stored>();
   readonly requests: { request: KvRequest; context: RequestContext }[] = [];
   readonly lists: { request: ListRangeRequest; context: RequestContext }[] = [];

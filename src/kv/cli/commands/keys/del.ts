@@ -10,7 +10,13 @@ import { withKeyProgress } from '../../render/progress-line.ts';
 import { withClient } from '../with-client.ts';
 
 const PARTIAL = 'some keys may be gone; run the command again';
-const RANGE_HINTS = { no_leader: PARTIAL, slot_moving: PARTIAL, overloaded: PARTIAL, outcome_unknown: PARTIAL };
+const RANGE_HINTS = {
+  no_leader: PARTIAL,
+  slot_moving: PARTIAL,
+  overloaded: PARTIAL,
+  outcome_unknown: PARTIAL,
+  log_protected: 'all other keys are gone',
+};
 
 const BOUNDS = ['prefix', 'start', 'end'] as const;
 const SINGLE_KEY_ARGUMENTS = ['key', 'if-match', 'idempotency-key'];

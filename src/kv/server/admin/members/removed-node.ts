@@ -23,14 +23,19 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
     return fail('unavailable', removal.reason);
   };
   const failed = (detail: string) => ({ kind: 'failed', error: { code: 'unavailable', detail } }) as const;
-  const leases = Object.entries(kv.leases).map(([name, call]) => [
-    name,
-    async (...args: unknown[]) => (removal.reason === null ? call(...args) : fail('unavailable', removal.reason)),
-  ]);
+  /** Guards a service whose methods all resolve to a `Result`. */
+  const guarded = <Service extends object>(service: Service): Service =>
+    Object.fromEntries(
+      Object.entries(service).map(([name, call]) => [
+        name,
+        async (...args: unknown[]) => (removal.reason === null ? call(...args) : fail('unavailable', removal.reason)),
+      ]),
+    ) as Service;
   return {
     kv: {
       ...kv,
-      leases: Object.fromEntries(leases),
+      leases: guarded(kv.leases),
+      logs: guarded(kv.logs),
       readKeys: async (request, context) =>
         removal.reason === null ? kv.readKeys(request, context) : failed(removal.reason).error,
       messages: {

@@ -30,6 +30,8 @@ import {
   LEASE_PREFIX,
   LOCK_PATH,
   LOCK_PREFIX,
+  LOG_PATH,
+  LOG_PREFIX,
   type RequestHead,
   type RouteCall,
 } from './route.ts';
@@ -58,6 +60,7 @@ for (const route of DATA_ROUTES) {
 export function resourceOf(target: string): Resource | undefined {
   if (target.startsWith(KEY_PREFIX)) return RESOURCES.get(KEY_PATH);
   if (target.startsWith(LOCK_PREFIX)) return RESOURCES.get(LOCK_PATH);
+  if (target.startsWith(LOG_PREFIX)) return RESOURCES.get(LOG_PATH);
   return RESOURCES.get(target.slice(0, pathEnd(target)).replace(/^\/v1\/leases\/[^/]+/, LEASE_PATH));
 }
 

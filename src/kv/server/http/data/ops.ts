@@ -2,12 +2,13 @@
 
 import { logNameFault } from '../../../api/data/log-keys.ts';
 import { ERRORS } from '../../../api/errors.ts';
-import type { BatchOp, ClientWrite, Condition, KvOutcome, KvRequest, KvWrite, ReadMode } from '../../../api/index.ts';
+import { parseStamp, stampFault } from '../../../api/format/log-stamp.ts';
+import type { BatchOp, Condition, KvOutcome, KvRequest, ReadMode } from '../../../api/index.ts';
 import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.ts';
 import { fail, ok, type Result } from '../../../api/result.ts';
 import { decodeText } from '../../../api/text/base64.ts';
 import { parseExpiry } from '../keys/expiry.ts';
-import { withIdempotency } from '../keys/fingerprint.ts';
+import { type RequestedWrite, withIdempotency } from '../keys/fingerprint.ts';
 import { parseIncrement } from '../keys/increment.ts';
 import { errorOf } from '../keys/key-response.ts';
 import { entryMembers, expiryMember, keyMembers, recordMembers, revisionMembers } from '../keys/key-text.ts';
@@ -64,13 +65,7 @@ export function parseOps(
   return ok(requests);
 }
 
-function parseWrite(
-  op: WriteOp,
-  key: Buffer,
-  at: string,
-  valueBytes: number,
-  scope: string,
-): Result<KvWrite & ClientWrite> {
+function parseWrite(op: WriteOp, key: Buffer, at: string, valueBytes: number, scope: string): Result<RequestedWrite> {
   if (op.if_match !== undefined && op.if_none_match !== undefined) {
     return fail('invalid_body', `${at}.if_match: cannot be combined with if_none_match`);
   }
@@ -95,7 +90,15 @@ function parseWrite(
       if (!value.ok) return value;
       // HTTP strips the spaces around a header value.
       const contentType = op.content_type?.trim() || CONTENT_TYPE_DEFAULT;
-      return ok({ kind: op.op, key, value: value.value, contentType, condition, idempotency: null, ...expiry.value });
+      const write = { key, value: value.value, contentType, condition, idempotency: null, ...expiry.value };
+      if (op.op === 'append' || op.log_stamp === undefined) return ok({ kind: op.op, ...write });
+      const stamp = parseStamp(op.log_stamp)!;
+      const cause =
+        write.lease !== undefined || write.keepsExpiry
+          ? 'cannot be combined with a lease or with ttl=keep'
+          : stampFault(key, write.value, stamp, write.ttlMs > 0 || write.expiresAtMs !== undefined);
+      if (cause !== null) return fail('invalid_body', `${at}.log_stamp: ${cause}`);
+      return ok({ kind: 'copy', ...write, stamp, isMirrored: false });
     }
   }
 }

@@ -10,6 +10,8 @@ export const KEY_PREFIX = '/v1/kv/';
 export const KEY_PATH = `${KEY_PREFIX}{key}`;
 export const LOCK_PREFIX = '/v1/locks/';
 export const LOCK_PATH = `${LOCK_PREFIX}{name}`;
+export const LOG_PREFIX = '/v1/logs/';
+export const LOG_PATH = `${LOG_PREFIX}{log}`;
 export const LEASE_PREFIX = '/v1/leases/';
 export const LEASE_PATH = `${LEASE_PREFIX}{id}`;
 

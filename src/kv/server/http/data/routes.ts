@@ -7,6 +7,7 @@ import { txnRoute } from '../keys/txn-route.ts';
 import { watchRoute } from '../keys/watch-route.ts';
 import { leaseRoutes } from '../leases/lease-routes.ts';
 import { lockRoutes } from '../leases/lock-routes.ts';
+import { logRoutes } from '../logs/log-routes.ts';
 import type { DataRoute } from './route.ts';
 
 export const DATA_ROUTES: readonly DataRoute[] = [
@@ -15,6 +16,7 @@ export const DATA_ROUTES: readonly DataRoute[] = [
   batchRoute,
   txnRoute,
   watchRoute,
+  ...logRoutes,
   ...leaseRoutes,
   ...lockRoutes,
 ];

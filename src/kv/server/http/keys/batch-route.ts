@@ -1,9 +1,11 @@
 /** The route `/v1/batch`: independent operations, each with its own result. */
+
 import * as z from 'zod';
 import { boundedArray, component, named } from '../../../api/admin/schemas.ts';
-import { toRun } from '../../../api/auth/access.ts';
+import { type Requirement, toRun, toWrite } from '../../../api/auth/access.ts';
+import { logOf } from '../../../api/data/log-keys.ts';
 import { batchOpSchema, opResultSchema } from '../../../api/data/ops.ts';
-import type { KvOutcome } from '../../../api/index.ts';
+import type { KvOutcome, KvRequest } from '../../../api/index.ts';
 import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.ts';
 import { fail, ok } from '../../../api/result.ts';
 import { parseOps, renderResult } from '../data/ops.ts';
@@ -18,6 +20,12 @@ const batchResults = component('BatchResults', { results: z.array(opResultSchema
 
 /** Headers that a batch rejects. Ignoring them would silently drop the protection that the client asked for. */
 const PER_OPERATION_HEADERS = ['idempotency-key', 'if-match', 'if-none-match'];
+
+/** The copy of a log's entry may raise the log's counter too. */
+const requirementsOf = (request: KvRequest): Requirement[] =>
+  request.kind === 'copy' && !request.stamp.isCounter
+    ? [toRun(request), toWrite(logOf(request.key)!)]
+    : [toRun(request)];
 
 export const batchRoute = defineRoute({
   name: 'batch',
@@ -51,7 +59,7 @@ export const batchRoute = defineRoute({
   operations: ({ requests }) => requests.length,
   async run(kv, { requests, tags, isOrdered }, { caller, context, respond }) {
     context.allowance?.countOperations(Math.max(0, requests.length - 1));
-    const denials = requests.map((request) => caller.check([toRun(request)]));
+    const denials = requests.map((request) => caller.check(requirementsOf(request)));
     const allowed = requests.filter((_, i) => denials[i] === null);
     const executed = await kv.batch(allowed, isOrdered ? context : { ...context, isUnordered: true });
     let next = 0;

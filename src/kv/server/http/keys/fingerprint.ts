@@ -2,22 +2,23 @@
  * Fingerprints a write, so that a shard can tell a retry from another request with the same idempotency key. The
  * fingerprint is the same whether the write arrives alone or in a batch. It is stored, so its input must not change.
  */
+
 import { hash } from 'node:crypto';
 import { isBounded } from '../../../api/data/counter.ts';
+import type { CopyCommand } from '../../../api/data/keys.ts';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.ts';
+import { formatStamp } from '../../../api/format/log-stamp.ts';
 import type { ClientWrite, KvWrite } from '../../../api/index.ts';
 import { CONTENT_TYPE_DEFAULT } from '../server/request-headers.ts';
 import type { Lifetime } from './expiry.ts';
+
+export type RequestedWrite = KvWrite & (ClientWrite | CopyCommand);
 
 /**
  * Returns the write with the idempotency key and its fingerprint, or unchanged if the key is null.
  * @param headerType the `Content-Type` header of a DELETE, which is part of its fingerprint
  */
-export function withIdempotency(
-  write: KvWrite & ClientWrite,
-  key: string | null,
-  headerType = CONTENT_TYPE_DEFAULT,
-): KvWrite {
+export function withIdempotency(write: RequestedWrite, key: string | null, headerType = CONTENT_TYPE_DEFAULT): KvWrite {
   if (key === null) return write;
   const { kind, condition } = write;
   // JSON keeps the boundaries between the fields unambiguous.
@@ -32,11 +33,13 @@ export function withIdempotency(
 }
 
 /** Appends the arguments that only this kind of write has. */
-function withArguments(fields: string, write: ClientWrite): string | Buffer {
+function withArguments(fields: string, write: RequestedWrite): string | Buffer {
   switch (write.kind) {
     case 'put':
     case 'append':
       return joined(fields, write.value);
+    case 'copy':
+      return joined(`${fields}${formatStamp(write.stamp)} `, write.value);
     case 'incr':
       return fields + (isBounded(write) ? [write.by, write.min, write.max].join() : write.by);
     case 'delete':

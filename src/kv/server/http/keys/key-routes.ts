@@ -62,6 +62,7 @@ const WRITE_ERRORS = [
   'precondition_failed',
   'conflict',
   'lock_held',
+  'log_protected',
   'read_only',
   'outcome_unknown',
 ] as const;

@@ -2,6 +2,7 @@
 
 import { boundBefore, rangeUpTo } from '../../../api/data/key-range.ts';
 import { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { formatStamp } from '../../../api/format/log-stamp.ts';
 import type { ListedItem, ListOutcome } from '../../../api/index.ts';
 import { type HttpResponse, jsonResponse, problemResponse } from '../server/response.ts';
 import { expiryMember, keyMembers, recordMembers } from './key-text.ts';
@@ -11,13 +12,13 @@ import { encodeFingerprint } from './range-fingerprint.ts';
 
 const MAX_PAGE_BYTES = 4 * 1_048_576;
 /** The usual size of an item, apart from its key and value. */
-const ITEM_BYTES = 160;
+export const ITEM_BYTES = 160;
 /** Longer text is handled faster by native code. */
 const MAX_PLAIN_BYTES = 1_024;
 const PLAIN = new Uint8Array(256).map((_, byte) =>
   Number(byte >= 0x20 && byte < 0x7f && byte !== 0x22 && byte !== 0x5c),
 );
-const AFTER_KEY = Buffer.from('","key_encoding":"utf8","');
+const AFTER_KEY = Buffer.from('","key_encoding":"utf8",');
 const AFTER_VALUE = Buffer.from('","encoding":"utf8","');
 
 export function renderListOutcome(head: ListHead, outcome: ListOutcome, epoch: number): HttpResponse {
@@ -70,16 +71,25 @@ function isPlain(bytes: Buffer): boolean {
 
 /** Plain keys and values are copied as they are. Making strings of them would cost more than the rest of the list. */
 function writeItem(out: ByteWriter, item: ListedItem, withValue: boolean): void {
-  const { key, value, contentType } = item;
-  if (!isPlain(key) || (withValue && !isPlain(value)) || item.lease !== undefined) {
-    out.raw(Buffer.from(`{${keyMembers(key)},${recordMembers(item, withValue)}}`));
-    return;
-  }
-  out.latin1('{"key":"').raw(key).raw(AFTER_KEY);
-  if (withValue) out.latin1('value":"').raw(value).raw(AFTER_VALUE);
-  out.latin1('revision":"').latin1(String(item.revision)).latin1('","version":').latin1(String(item.version));
-  out.raw(typeMemberOf(contentType)).latin1(expiryMember(item)).latin1('}');
+  const { key } = item;
+  if (isPlain(key)) out.latin1('{"key":"').raw(key).raw(AFTER_KEY);
+  else out.raw(Buffer.from(`{${keyMembers(key)},`));
+  writeRecord(out, item, withValue).latin1(stampMember(item)).latin1('}');
 }
+
+/** Writes what `recordMembers` returns. */
+export function writeRecord(out: ByteWriter, item: ListedItem, withValue: boolean): ByteWriter {
+  const { value, contentType } = item;
+  if ((withValue && !isPlain(value)) || item.lease !== undefined)
+    return out.raw(Buffer.from(recordMembers(item, withValue)));
+  if (withValue) out.latin1('"value":"').raw(value).raw(AFTER_VALUE);
+  else out.latin1('"');
+  out.latin1('revision":"').latin1(String(item.revision)).latin1('","version":').latin1(String(item.version));
+  return out.raw(typeMemberOf(contentType)).latin1(expiryMember(item));
+}
+
+const stampMember = ({ stamp }: ListedItem): string =>
+  stamp === undefined ? '' : `,"log_stamp":"${formatStamp(stamp)}"`;
 
 /** Caches the last content type's encoding, because most keys of a page have the same type. */
 let lastType: string | undefined;

@@ -1,17 +1,19 @@
 /** The routes of `/v1/kv`, which list and delete ranges of keys. */
+
 import * as z from 'zod';
 import { component, integerIn, named } from '../../../api/admin/schemas.ts';
 import { toRead, toWrite } from '../../../api/auth/access.ts';
 import { itemSchema } from '../../../api/data/ops.ts';
 import { RANGE_LEVEL } from '../../../api/data/range-tally.ts';
-import type { ListOutcome } from '../../../api/index.ts';
+import type { DeleteRangeRequest, ListOutcome } from '../../../api/index.ts';
 import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.ts';
-import { fail } from '../../../api/result.ts';
+import { fail, ok } from '../../../api/result.ts';
 import { type DataRoute, defineRoute } from '../data/route.ts';
 import { enc, json, READ_QUERY } from '../server/openapi-parts.ts';
 import { conditionHeader } from '../server/request-headers.ts';
 import { jsonResponse, problemResponse } from '../server/response.ts';
-import { LIMIT_DEFAULT, MAX_LIMIT, parseBounds, parseList } from './list-request.ts';
+import { encodeCursor } from './list-cursor.ts';
+import { LIMIT_DEFAULT, MAX_LIMIT, parseBounds, parseList, parseRest } from './list-request.ts';
 import { renderListOutcome } from './list-response.ts';
 
 const text = (description: string) => z.string().optional().describe(description);
@@ -24,7 +26,11 @@ const count = component('Count', {
   fingerprint,
 });
 const pageOrCount = named('PageOrCount', z.union([page, count]));
-const deletedKeys = component('DeletedKeys', { deleted: z.int(), more: z.boolean().describe('Repeat the request') });
+const deletedKeys = component('DeletedKeys', {
+  deleted: z.int(),
+  more: z.boolean().describe('Repeat the request'),
+  cursor: text('Lets the next request skip the counters of logs that this one has passed'),
+});
 
 const EMPTY_PAGE: ListOutcome = { kind: 'page', items: [], next: null };
 
@@ -73,20 +79,21 @@ const headList: DataRoute = { ...list, name: 'headList', method: 'HEAD', summary
 
 const bound = (description: string) => z.string().min(1).optional().describe(description);
 
-const deleteRange = defineRoute({
+const deleteRange = defineRoute<DeleteRangeRequest>({
   // Metrics and generated clients use this name.
   name: 'deletePrefix',
   method: 'DELETE',
   path: '/v1/kv',
-  summary: 'Delete up to 1,000 keys of a range, except held locks; not atomic',
+  summary: 'Delete up to 1,000 keys of a range, except held locks and the counters of logs; not atomic',
   query: {
     prefix: bound('Only keys with this prefix. Required unless both start and end are given'),
     start: bound('Inclusive lower bound'),
     end: bound('Exclusive upper bound'),
+    cursor: text('The cursor of the previous response'),
     enc,
   },
   responses: () => ({ 200: json('The number of keys deleted', deletedKeys) }),
-  errors: ['invalid_key', 'key_too_large', 'lock_held', 'read_only', 'outcome_unknown'],
+  errors: ['invalid_key', 'key_too_large', 'lock_held', 'log_protected', 'read_only', 'outcome_unknown'],
   parse({ query, headers }) {
     if (conditionHeader(headers) !== undefined) {
       return fail('invalid_argument', 'If-Match and If-None-Match apply only to single keys');
@@ -94,15 +101,24 @@ const deleteRange = defineRoute({
     // A list ignores an empty parameter. Here, an unset variable in a script would then widen the deletion.
     const empty = ['prefix', 'start', 'end'].find((name) => query.has(name) && !query.get(name));
     if (empty !== undefined) return fail('invalid_argument', `${empty} is empty`);
-    if (query.has('prefix') || (query.has('start') && query.has('end'))) return parseBounds(query);
-    return fail('invalid_argument', 'a deletion needs prefix, or both start and end');
+    if (!query.has('prefix') && !(query.has('start') && query.has('end')))
+      return fail('invalid_argument', 'a deletion needs prefix, or both start and end');
+    const bounds = parseBounds(query);
+    if (!bounds.ok || !query.get('cursor')) return bounds;
+    const rest = parseRest(query, bounds.value, false);
+    return rest.ok ? ok({ ...bounds.value, cursor: rest.value.start }) : rest;
   },
   permission: (range) => [toWrite(range)],
   operations: () => MAX_BATCH_OPS,
   async run(kv, range, { context, respond }) {
     const outcome = await kv.deleteRange(range, context);
     if (outcome.kind === 'failed') return respond(problemResponse(outcome.error, kv.epoch()));
-    respond(jsonResponse(200, `{"deleted":${outcome.count},"more":${outcome.more}}`, kv.epoch()));
+    const body = {
+      deleted: outcome.count,
+      more: outcome.more,
+      cursor: outcome.cursor && encodeCursor(range, outcome.cursor),
+    };
+    respond(jsonResponse(200, JSON.stringify(body), kv.epoch()));
   },
 });
 

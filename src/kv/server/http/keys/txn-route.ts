@@ -1,9 +1,11 @@
 /** The route `/v1/txn`: comparisons and two branches of operations, applied atomically across shards. */
+
 import * as z from 'zod';
 import { LEVEL_6 } from '../../../../shardctrl/model/feature-level.ts';
 import { hashTagEnd } from '../../../../shardctrl/model/slots.ts';
 import { boundedArray, component, named } from '../../../api/admin/schemas.ts';
 import { type Requirement, toRead, toReadLog, toRun } from '../../../api/auth/access.ts';
+import { hasPrefix } from '../../../api/data/key-range.ts';
 import { isReadOnly } from '../../../api/data/keys.ts';
 import { mirrorOf } from '../../../api/data/mirror-keys.ts';
 import { opResultSchema, opSchema } from '../../../api/data/ops.ts';
@@ -68,6 +70,7 @@ export const txnRoute = defineRoute({
     'lease_not_found',
     'lease_full',
     'lock_held',
+    'log_protected',
     'read_only',
     'upgrade_required',
     'wrong_shard',
@@ -99,6 +102,8 @@ export const txnRoute = defineRoute({
       idempotency,
       ...(ranges.length > 0 && { ranges }),
     };
+    const stray = strayCopy(txn);
+    if (stray !== null) return fail('invalid_body', `${stray}.log_stamp: needs a batch instead of a transaction`);
     return ok(size > MAX_NARROW_TXN_KEYS ? { ...txn, limitsStoredBytes: true } : txn);
   },
   // A retry that gets a recorded response needs no other check: its fingerprint proves that it names the same keys.
@@ -141,7 +146,26 @@ export const txnRoute = defineRoute({
 /** Lets a mirror's transaction write its read-only prefix. Below feature level 6, no prefix is read-only. */
 function markMirror(kv: KvService, txn: TxnRequest): TxnRequest {
   const mirroredPrefix = mirrorOf(txn);
-  return mirroredPrefix === null || kv.requireLevel(LEVEL_6, 'a mirror') !== null ? txn : { ...txn, mirroredPrefix };
+  if (mirroredPrefix === null) return txn;
+  const success = txn.success.map((op) => (op.kind === 'copy' ? { ...op, isMirrored: true } : op));
+  return { ...txn, success, ...(kv.requireLevel(LEVEL_6, 'a mirror') === null && { mirroredPrefix }) };
+}
+
+/**
+ * Names a copy of a log's record that is not a mirror's, or returns null. Such a copy may have to raise the log's
+ * counter, which the transaction has not locked.
+ */
+function strayCopy(txn: ParsedTxn): string | null {
+  for (const branch of ['success', 'failure'] as const) {
+    const isStray = ({ kind, key }: KvRequest): boolean => {
+      if (kind !== 'copy') return false;
+      const prefix = mirrorOf(txn);
+      return prefix === null || !hasPrefix(key, prefix);
+    };
+    const index = txn[branch].findIndex(isStray);
+    if (index >= 0) return `${branch}[${index}]`;
+  }
+  return null;
 }
 
 /**

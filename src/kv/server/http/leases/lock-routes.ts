@@ -4,7 +4,7 @@ import { component } from '../../../api/admin/schemas.ts';
 import { toRead, toWrite } from '../../../api/auth/access.ts';
 import { revision } from '../../../api/data/ops.ts';
 import type { LockTarget } from '../../../api/index.ts';
-import { MAX_LOCK_HOLDER_BYTES, MAX_LOCK_WAIT_MS } from '../../../api/limits/cluster-limits.ts';
+import { MAX_LOCK_HOLDER_BYTES, MAX_WAIT_MS } from '../../../api/limits/cluster-limits.ts';
 import { fail, ok } from '../../../api/result.ts';
 import { defineRoute, LOCK_PATH, LOCK_PREFIX, type RequestHead } from '../data/route.ts';
 import { releaseFingerprint } from '../keys/fingerprint.ts';
@@ -60,10 +60,18 @@ const acquire = defineRoute({
     sequence: z.int().min(1).max(0xffff_ffff).optional().describe("Stored in the lock's value, to make that unique"),
   }),
   responses: () => ({ 200: json('The lease holds the lock', acquired) }),
-  errors: [...NAME_ERRORS, 'lease_not_found', 'lease_full', 'lock_held', 'read_only', 'outcome_unknown'],
+  errors: [
+    ...NAME_ERRORS,
+    'lease_not_found',
+    'lease_full',
+    'lock_held',
+    'log_protected',
+    'read_only',
+    'outcome_unknown',
+  ],
   isLongPoll: true,
   parse(head, { holder = '', sequence = 0 }) {
-    const wait = durationParameter(head.query, 'wait', MAX_LOCK_WAIT_MS, '1h');
+    const wait = durationParameter(head.query, 'wait', MAX_WAIT_MS, '1h');
     if (!wait.ok) return wait;
     const keepsPlace = flagParameter(head.query, 'keep_place');
     if (!keepsPlace.ok) return keepsPlace;

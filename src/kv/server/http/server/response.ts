@@ -102,6 +102,7 @@ export function problemJson(error: ApiError, options: ProblemOptions = {}): stri
     phase: error.phase,
     reason: error.reason,
     outage_ms: error.outageMs,
+    resume_after: error.resumeAfter,
     ...(error.key && keyFields(error.key)),
     ...options.extra,
   });

@@ -2,6 +2,7 @@
 import type { WriteCommand, WriteResult } from '../../../api/data/keys.ts';
 import { append } from './append.ts';
 import { attach } from './attach.ts';
+import { copy } from './copy.ts';
 import { deleteKey } from './delete.ts';
 import { incr } from './incr.ts';
 import { acquire, releaseKey, withdraw } from './lock-commands.ts';
@@ -16,6 +17,7 @@ export const WRITES: Record<WriteCommand['kind'], WriteDefinition<WriteCommand>>
   incr,
   touch,
   append,
+  copy,
   splice,
   attach,
   acquire,

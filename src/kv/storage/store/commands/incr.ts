@@ -22,7 +22,7 @@ const MIN_FLAG = 1;
 const MAX_FLAG = 2;
 
 /** Returns 0 for a missing key, and null if the value is not a counter. */
-export const countOf = (record: KvRecord | null): bigint | null =>
+const countOf = (record: KvRecord | null): bigint | null =>
   record === null ? 0n : parseInt64(record.value.toString('latin1', 0, EXAMINED_BYTES));
 
 /** Returns the revision. `expiresMs` applies only if the key is created. */

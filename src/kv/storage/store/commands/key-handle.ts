@@ -5,17 +5,20 @@
 
 import type { KvRecord } from '../../../api/data/keys.ts';
 import { isReserved } from '../../../api/data/reserved-keys.ts';
+import type { LogStamp } from '../../../api/format/log-stamp.ts';
 import {
   decodeCheckedRecord,
   encodeRecord,
   leaseOf,
   revisionOf,
+  stampOf,
   type ValueSource,
+  valueLengthOf,
   versionOf,
 } from '../../../api/format/record-codec.ts';
 import { recordKey } from '../format/key-layout.ts';
 import { keySubject } from '../state/change-table.ts';
-import { isDue, putRecord, readRecord, removeRecord } from '../state/record-table.ts';
+import { isDue, peekRecord, putRecord, readRecord, removeRecord } from '../state/record-table.ts';
 import type { StoreState } from '../state/store-state.ts';
 
 export class KeyHandle {
@@ -60,6 +63,12 @@ export class KeyHandle {
     return new KeyHandle(this.#state, this.#slot, key, this.clockMs, this.#fixedRevision);
   }
 
+  /** Returns the revision of another key of the same slot, or null. That key is likely to be missing, so it is not cached. */
+  revisionOf(key: Uint8Array): number | null {
+    const row = peekRecord(this.#state, key, recordKey(key));
+    return row === undefined ? null : revisionOf(row);
+  }
+
   /** Gives the key's next write the revision of another write of the same command. */
   shareRevision(revision: number): void {
     this.#fixedRevision = revision;
@@ -67,6 +76,15 @@ export class KeyHandle {
 
   get lease(): string | undefined {
     return this.#live && leaseOf(this.#live);
+  }
+
+  get stamp(): LogStamp | undefined {
+    return this.#live && stampOf(this.#live);
+  }
+
+  /** 0 if the key does not exist. */
+  get valueBytes(): number {
+    return this.#live === undefined ? 0 : valueLengthOf(this.#live);
   }
 
   /** Null if the key does not exist. */
@@ -97,8 +115,24 @@ export class KeyHandle {
     lease?: string,
     kind: 'put' | 'touch' = 'put',
   ): number {
+    return this.#put(value, contentType, expiresMs, lease, undefined, kind);
+  }
+
+  /** Like `put`, for an entry or the counter of a log. */
+  putStamped(value: Uint8Array, contentType: string, expiresMs: number, stamp: LogStamp): number {
+    return this.#put(value, contentType, expiresMs, undefined, stamp, 'put');
+  }
+
+  #put(
+    value: ValueSource,
+    contentType: string,
+    expiresMs: number,
+    lease: string | undefined,
+    stamp: LogStamp | undefined,
+    kind: 'put' | 'touch',
+  ): number {
     const revision = this.#state.nextRevision(this.#fixedRevision);
-    const fields = { slot: this.#slot, contentType, revision, version: this.version + 1, expiresMs, lease };
+    const fields = { slot: this.#slot, contentType, revision, version: this.version + 1, expiresMs, lease, stamp };
     const row = encodeRecord(this.#key, fields, value);
     putRecord(this.#state, this.#slot, this.#key, this.#rowKey, this.#stored, row);
     this.#changed(kind, revision, row);

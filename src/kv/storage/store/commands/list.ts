@@ -207,6 +207,6 @@ export function isVisible({ served, clockMs, locked }: View, key: Buffer, row: B
 function listItem(key: Buffer, row: Buffer, keysOnly: boolean): ListItem {
   const fault = keysOnly ? null : valueFault(row);
   if (fault !== null) throw new CorruptStateError(fault);
-  const { value, contentType, revision, version, expiresMs, lease } = decodeRecord(row);
-  return { key, value: keysOnly ? NO_VALUE : value, contentType, revision, version, expiresMs, lease };
+  const { value, contentType, revision, version, expiresMs, lease, stamp } = decodeRecord(row);
+  return { key, value: keysOnly ? NO_VALUE : value, contentType, revision, version, expiresMs, lease, stamp };
 }

@@ -1,10 +1,11 @@
 /**
  * The steps shared by all writes to a key: slot ownership, locks, idempotent replay, the precondition, the protection
- * of read-only prefixes and held locks, and lazy expiry. Ownership is checked at apply time because a slot can freeze
+ * of read-only prefixes, logs and held locks, and lazy expiry. Ownership is checked at apply time because a slot can freeze
  * between the proposal of a write and its commit.
  */
 import { asBuffer } from '../../../../raft/byte-reader.ts';
 import { LEVEL_4, slotOfKey } from '../../../../shardctrl/index.ts';
+import { hasPrefix } from '../../../api/data/key-range.ts';
 import type { Condition, Expiry, WriteCommand, WriteResult } from '../../../api/data/keys.ts';
 import { lockHolderOf, writeToHeldLock } from '../../../api/data/leases.ts';
 import { readOnlyError } from '../../../api/data/mirror-keys.ts';
@@ -18,10 +19,11 @@ import { type StoreState, timeAfter } from '../state/store-state.ts';
 import type { CommandDefinition, Tagged } from './definition.ts';
 import { type Conflict, IdempotencyHandle, idempotencyRows } from './idempotency.ts';
 import { KeyHandle } from './key-handle.ts';
+import { protectsLogs, refuseLogKey, stampCounter, unstampedCounterOf } from './log-protection.ts';
 
 /** What a write may do to its key. */
 export interface KeyAccess
-  extends Pick<KeyHandle, 'revision' | 'version' | 'lease' | 'clockMs' | 'read' | 'put' | 'delete'> {
+  extends Pick<KeyHandle, 'revision' | 'version' | 'lease' | 'clockMs' | 'read' | 'put' | 'putStamped' | 'delete'> {
   /** Opens another of the keys that `keysOfOp` or `derivedKeys` returns. */
   open(key: Uint8Array): KeyAccess;
   /** Absent in a transaction, where all writes share a revision anyway. */
@@ -36,7 +38,9 @@ interface WriteSpec<Command extends Tagged>
   readonly mayChangeLock?: true;
   /** The write only ends a lease's claim on its key. Like expiry, it is allowed under a read-only prefix. */
   readonly endsClaim?: true;
-  /** Returns the keys that the write creates besides its own, if their names depend on that key's value. */
+  /** Returns the refusal if the write would damage a log. Default: it may change neither a counter nor an entry. */
+  refuseLogChange?(handle: KeyHandle, key: Buffer, command: Command): WriteResult | null;
+  /** Returns the keys that the write changes besides those of `keysOfOp`. */
   derivedKeys?(key: KeyAccess, command: Command): Buffer[];
   /**
    * Performs the write. Called only if the slot is served, the request is not a replay and its condition holds.
@@ -55,6 +59,8 @@ export interface WriteDefinition<Command extends Tagged>
    * @param mirroredPrefix the prefix of the mirror that sent the write, if one did
    */
   refuseReadOnly(state: StoreState, key: KeyAccess, command: Command, mirroredPrefix?: Buffer): WriteResult | null;
+  /** Returns the refusal of a write that would damage a log, or null. A mirror's logs follow its source instead. */
+  refuseLogChange(state: StoreState, key: KeyHandle, command: Command, mirroredPrefix?: Buffer): WriteResult | null;
   /** Checks the condition and performs the write, without the other shared steps. See `applyWrite` for `sparesLock`. */
   applyTo(key: KeyAccess, command: Command, sparesLock: boolean): WriteResult;
 }
@@ -95,11 +101,25 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     return refused === undefined ? null : { kind: 'refused', error: readOnlyError(`the key ${quotedKey(refused)}`) };
   };
 
+  const refuseLogChange: WriteDefinition<Command>['refuseLogChange'] = (state, handle, command, mirroredPrefix) => {
+    if (!protectsLogs(state) || spec.endsClaim) return null;
+    const key = asBuffer(command.key);
+    if (mirroredPrefix !== undefined && hasPrefix(key, mirroredPrefix)) return null;
+    return (spec.refuseLogChange ?? refuseLogKey)(handle, key, command);
+  };
+
   function execute(state: StoreState, slot: number, command: Command, rowKey: Buffer): WriteResult | Blocked {
     const key = new KeyHandle(state, slot, command.key, state.clockMs, undefined, rowKey);
     if (state.txns.bytes > 0 && spec.derivedKeys?.(key, command).some((each) => state.txns.blocksWrite(each)))
       return LOCKED;
-    const result = refuseReadOnly(state, key, command) ?? applyTo(key, command, protectsLocks(state));
+    const log =
+      command.kind === 'delete' && protectsLogs(state) ? unstampedCounterOf(key, asBuffer(command.key)) : null;
+    if (log !== null && state.txns.blocksWrite(log)) return LOCKED;
+    const result =
+      refuseReadOnly(state, key, command) ??
+      refuseLogChange(state, key, command) ??
+      applyTo(key, command, protectsLocks(state));
+    if (log !== null && result.kind === 'deleted') stampCounter(key.open(log));
     key.removeIfExpired();
     return result;
   }
@@ -130,6 +150,7 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     encode: (command) => encodeWrite(spec, command),
     decode: (bytes) => decodeWrite(spec, bytes),
     refuseReadOnly,
+    refuseLogChange,
     applyTo,
     reads: rowsOfWrite,
     applyAt,

@@ -2,6 +2,7 @@
 import { asBuffer } from '../../../../raft/byte-reader.ts';
 import type { KvRecord } from '../../../api/data/keys.ts';
 import { isReserved } from '../../../api/data/reserved-keys.ts';
+import type { LogStamp } from '../../../api/format/log-stamp.ts';
 import type { ValueSource } from '../../../api/format/record-codec.ts';
 import type { KeyAccess } from '../commands/write.ts';
 import { lockName } from '../format/txn-keys.ts';
@@ -52,6 +53,11 @@ export class DetachedKey implements KeyAccess {
     const value = Array.isArray(source) ? Buffer.concat(source) : asBuffer(source);
     const revision = this.#nextRevision;
     return this.#set({ value, contentType, revision, version: this.version + 1, expiresMs, lease });
+  }
+
+  putStamped(value: Uint8Array, contentType: string, expiresMs: number, stamp: LogStamp): number {
+    this.put(value, contentType, expiresMs);
+    return this.#set({ ...this.#live!, stamp });
   }
 
   delete(): number | null {

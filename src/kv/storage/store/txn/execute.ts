@@ -4,6 +4,7 @@
  */
 import type { RowPins } from '../../../../raft/index.ts';
 import { slotOfKey } from '../../../../shardctrl/index.ts';
+import { hashTagEnd } from '../../../../shardctrl/model/slots.ts';
 import type { Compare, KvRecord, TxnOp } from '../../../api/data/keys.ts';
 import { entryKey } from '../../../api/data/log-keys.ts';
 import { isRefusal } from '../../../api/data/op-traits.ts';
@@ -153,6 +154,8 @@ export function evaluate(state: StoreState, part: TxnPart, clockMs: number, copi
         op.kind === 'get'
           ? getResult(key.read(), clockMs)
           : (WRITES[op.kind].refuseReadOnly(state, key, op, part.mirroredPrefix) ??
+            // The shard that voted the copies has checked its logs. See `changesLog`.
+            (key instanceof KeyHandle ? WRITES[op.kind].refuseLogChange(state, key, op, part.mirroredPrefix) : null) ??
             applyWrite(dryRun(key), op, protectsLocks(state)));
       // A refusal fails the branch, and each further append might read a large record.
       if (op.kind === 'append' && isRefusal(result))
@@ -179,6 +182,17 @@ export function evaluate(state: StoreState, part: TxnPart, clockMs: number, copi
   return { holds, success: holds ? run(part.success) : null, failure: run(part.failure), revision: state.revision };
 }
 
+/** True if a write of either branch would be refused because of a log. All keys of the part must be served. */
+export function changesLog(state: StoreState, { success, failure, mirroredPrefix }: TxnPart): boolean {
+  // Only a key with a hash tag can belong to a log, and the others need not be read.
+  const isRefused = (op: TxnOp): boolean =>
+    op.kind !== 'get' &&
+    hashTagEnd(op.key) >= 0 &&
+    WRITES[op.kind].refuseLogChange(state, new KeyHandle(state, slotOfKey(op.key), op.key), op, mirroredPrefix) !==
+      null;
+  return success.some(isRefused) || failure.some(isRefused);
+}
+
 /** Refuses the appends whose entries another operation of the branch writes too. */
 function refuseOverwritten(ops: readonly TxnOp[], results: readonly StepResult[]): StepResult[] {
   const written = new Set(writtenNames(ops));
@@ -198,7 +212,7 @@ export function write(state: StoreState, { ops, revision }: Branch, clockMs: num
 
 export function getResult(record: KvRecord | null, clockMs: number): StepResult {
   if (record === null) return { kind: 'missing' };
-  const { value, expiresMs, ...fields } = record;
+  const { value, expiresMs, stamp: _, ...fields } = record;
   const expiresInMs = expiresMs === 0 ? null : expiresMs - clockMs;
   return { kind: 'found', base64: value.toString('base64'), ...fields, expiresInMs };
 }
@@ -217,6 +231,7 @@ function dryRun(key: KeyAccess): KeyAccess {
       access.version++;
       return 0;
     },
+    putStamped: (): number => access.put(),
   };
   return access;
 }

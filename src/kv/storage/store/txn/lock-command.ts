@@ -21,7 +21,7 @@ import { readRecord } from '../state/record-table.ts';
 import type { StoreState } from '../state/store-state.ts';
 import type { Prepared } from '../state/txn-table.ts';
 import { resultBytes } from './conclude.ts';
-import { obstacle } from './execute.ts';
+import { changesLog, obstacle } from './execute.ts';
 import { DEFERRED, memberLoading, storedBytes, storedBytesCheck, TOO_LARGE } from './member-loading.ts';
 import { membersOf } from './members.ts';
 import { type Members, readMembers, traitsOfAll, writeMembers } from './part-codec.ts';
@@ -102,7 +102,9 @@ function judge(state: StoreState, { parts, maxValueBytes }: LockCommand): Verdic
     const keys = keysOfMembers(parts)[i]!;
     const read = readNames(part);
     const added = keys.filter(({ name }) => !counted.has(name) && read.includes(name));
-    const declined = obstacle(state, keys) ?? charge(added.reduce((sum, { key }) => sum + storedBytes(state, key), 0));
+    // A vote does not show the home that a key belongs to a log. In a solo commit, this shard refuses the write itself.
+    const blocked = obstacle(state, keys) ?? (changesLog(state, part) ? TOO_LARGE : null);
+    const declined = blocked ?? charge(added.reduce((sum, { key }) => sum + storedBytes(state, key), 0));
     if (declined === null) for (const { name } of added) counted.add(name);
     return declined ?? ADMITTED;
   });

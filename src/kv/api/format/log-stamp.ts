@@ -1,0 +1,73 @@
+/**
+ * The stamp that marks a record as part of a log. It stays the same in every copy of the record, so it identifies an
+ * entry across clusters, which a revision does not. See docs/design/logs.md.
+ *
+ *   stamp := is_counter:u8 created_ms:f64 previous_ms:f64 appended_ms:f64
+ *   text  := ("entry" | "counter") ":" created_ms ":" previous_ms ":" appended_ms
+ */
+import { parseInt64 } from '../data/counter.ts';
+import { logNameFault, logOf, positionOf } from '../data/log-keys.ts';
+
+/** Times are Unix times, or 0 for an append below feature level 6. A counter has the times of the last entry. */
+export interface LogStamp {
+  readonly isCounter: boolean;
+  /** The time of the append that created the counter. It tells the log from others of the same name. */
+  readonly createdMs: number;
+  /** The time of the entry before this one. With it, a cursor can be checked after its own entry has been trimmed. */
+  readonly previousMs: number;
+  readonly appendedMs: number;
+}
+
+export const STAMP_BYTES = 25;
+export const STAMP_PATTERN = /^(entry|counter):(\d{1,15}):(\d{1,15}):(\d{1,15})$/;
+
+/** Stands for the stamp that a record from below feature level 6 lacks. */
+export const UNTIMED: LogStamp = { isCounter: false, createdMs: 0, previousMs: 0, appendedMs: 0 };
+
+export function writeStamp(bytes: Buffer, at: number, stamp: LogStamp): void {
+  bytes[at] = Number(stamp.isCounter);
+  bytes.writeDoubleLE(stamp.createdMs, at + 1);
+  bytes.writeDoubleLE(stamp.previousMs, at + 9);
+  bytes.writeDoubleLE(stamp.appendedMs, at + 17);
+}
+
+export const readStamp = (bytes: Buffer, at: number): LogStamp => ({
+  isCounter: bytes[at] === 1,
+  createdMs: bytes.readDoubleLE(at + 1),
+  previousMs: bytes.readDoubleLE(at + 9),
+  appendedMs: bytes.readDoubleLE(at + 17),
+});
+
+export const formatStamp = ({ isCounter, createdMs, previousMs, appendedMs }: LogStamp): string =>
+  `${isCounter ? 'counter' : 'entry'}:${createdMs}:${previousMs}:${appendedMs}`;
+
+/** Returns null if the text is not a stamp. */
+export function parseStamp(text: string): LogStamp | null {
+  const [, role, created, previous, appended] = STAMP_PATTERN.exec(text) ?? [];
+  if (role === undefined) return null;
+  return {
+    isCounter: role === 'counter',
+    createdMs: Number(created),
+    previousMs: Number(previous),
+    appendedMs: Number(appended),
+  };
+}
+
+/** Returns the last position that a counter's value stands for, or null if it is not a position. */
+export function lastPositionOf(value: Buffer): bigint | null {
+  // Longer than any 64-bit integer, so that a large value is rejected without decoding all of it.
+  const position = parseInt64(value.toString('latin1', 0, 21));
+  return position !== null && position >= 0n ? position : null;
+}
+
+/** Describes why no log can have this record, or returns null. */
+export function stampFault(key: Buffer, value: Buffer, stamp: LogStamp, expires: boolean): string | null {
+  if (!STAMP_PATTERN.test(formatStamp(stamp))) return 'the stamp has an invalid time';
+  if (stamp.isCounter) {
+    if (expires) return "a log's counter cannot expire";
+    return logNameFault(key)?.detail ?? (lastPositionOf(value) === null ? "the value is not a log's position" : null);
+  }
+  const log = logOf(key);
+  const position = log === null ? 0n : positionOf(log, key)!;
+  return position >= 1n && position < 2n ** 63n ? null : "the key is not that of a log's entry";
+}
