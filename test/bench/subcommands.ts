@@ -19,6 +19,11 @@ export const SUBCOMMANDS: Readonly<Record<string, Subcommand>> = {
   },
   features: { module: 'features', about: 'batches, transactions, watches and the client', tiny: '--seconds 1' },
   rules: { module: 'rules', about: 'logs, quotas and comparisons of ranges', tiny: '--seconds 1 --rounds 1' },
+  logs: {
+    module: 'logs',
+    about: 'followers, backlogs and consumers',
+    tiny: '--entries 1000 --readers 10 --seconds 1 --rounds 1',
+  },
   operations: {
     module: 'operations/main',
     about: 'batches, imports, counts, lists, deletions, verification and leases',

@@ -22,7 +22,40 @@ test('appends, reads and trims', async () => {
   expect((await quorate('log trim {a} 3')).out).toBe('deleted 2 entries\n');
   expect(await quorate('log read {a}')).toMatchObject({
     exit: 1,
-    err: 'quorate: the log {a} no longer has the entries 1 to 2; to continue, pass --after 2\n',
+    err: 'quorate: the log "{a}" no longer has the entries 1 to 2; to continue, pass --after oldest for the oldest entry that is left, or --after 2\n',
+  });
+  expect((await quorate('log read {a} --after oldest')).out).toBe('3  three\n');
+  expect((await quorate(`log read {a} --after ${JSON.parse(read.out).cursor}`)).out).toBe('3  three\n');
+  expect(await quorate('log read {a} --after 4')).toMatchObject({
+    exit: 1,
+    err: expect.stringContaining('ends at position 3'),
+  });
+});
+
+test('shows the consumers, trims up to them, and deletes them', async () => {
+  const log = client.log('{c}');
+  await log.append('one');
+  await log.consume('mail\x1b', () => {}, { follow: false });
+  await log.consume('totals', () => {}, { follow: false });
+  for (const value of ['two', 'three']) await log.append(value);
+  expect((await quorate('log info {c}')).out).toMatch(
+    /^first +1\nlast +3\n\nCONSUMER +POSITION +LAG\nmail\\u001b +1 +2\ntotals +1 +2\n$/,
+  );
+  expect(await quorate('log trim {c} 3')).toMatchObject({
+    exit: 0,
+    out: 'deleted 1 entry\n',
+    err: expect.stringContaining('"mail\\u001b"'),
+  });
+  expect((await quorate('log trim {c} 3 --force -o json')).out).toMatch(/"deleted": ?1\s*}/);
+  expect([
+    await quorate('log delete {c} --consumer totals'),
+    await quorate('log delete {c} --consumer totals'),
+  ]).toMatchObject([{ exit: 0 }, { exit: 1 }]);
+  expect((await quorate('log delete {c}')).out).toBe('deleted 1 entry\n');
+  expect(JSON.parse((await quorate('log info {c} -o json')).out)).toEqual({ first: null, last: '3', consumers: [] });
+  expect(await quorate('del --prefix {c}')).toMatchObject({
+    exit: 1,
+    err: expect.stringContaining('counters of logs'),
   });
 });
 

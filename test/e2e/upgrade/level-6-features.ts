@@ -28,6 +28,9 @@ export async function expectLevel6Off(cluster: LocalCluster, { upgraded }: Mixed
   expect(await connectTo(cluster, upgraded).admin.upgradeStatus()).toMatchObject({ level: 5 });
   await expect(readUpToLimit(connectTo(cluster, upgraded))).rejects.toMatchObject({ code: 'value_too_large' });
   await expect(setReadOnly(connectTo(cluster, upgraded), true)).rejects.toMatchObject({ code: 'upgrade_required' });
+  const log = connectTo(cluster, upgraded).log('{level 6}');
+  await log.append('untimed');
+  expect((await log.read().next()).value).toMatchObject({ cursor: '1-0', appendedAt: null });
   await expect(grantAppend(connectTo(cluster, upgraded))).rejects.toMatchObject({ code: 'upgrade_required' });
 }
 
@@ -36,6 +39,12 @@ export async function useLevel6Features(cluster: LocalCluster): Promise<void> {
   expect(await connectTo(cluster, cluster.nodes[0]!).admin.upgradeStatus()).toMatchObject({ level: 6 });
   const client = connectTo(cluster, cluster.nodes[0]!);
   await readUpToLimit(client);
+  const log = client.log('{level 6}');
+  const { position, key } = await log.append('timed');
+  expect((await log.read({ after: `${Number(position) - 1}-0` }).next()).value).toMatchObject({
+    appendedAt: expect.any(Date),
+  });
+  await expect(client.put(key, 'changed')).rejects.toMatchObject({ code: 'log_protected' });
   await grantAppend(client);
   await client.admin.deleteRole('auditor');
   await setReadOnly(client, true);

@@ -1,7 +1,7 @@
 /** Runs the examples of docs/applications/modelling.md, and checks the results and costs in their comments. */
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import type { QuorateClient } from '../../../src/kv/client/index.ts';
+import type { QuorateClient, Transaction } from '../../../src/kv/client/index.ts';
 import { onApply } from '../txn/helpers.ts';
 import { simulate, TappedClient } from './tapped-client.ts';
 
@@ -56,6 +56,8 @@ interface Recipes {
   record(account: string, version: number, events: object[]): Promise<boolean>;
   load(account: string): Promise<{ version: number; balance: number }>;
   consume(options?: object): Promise<void>;
+  enqueue(job: object): Promise<unknown>;
+  work(run: (job: { id: number }, txn: Transaction) => Promise<void>, ttl?: string): Promise<void>;
   addSample(sensor: string, time: Date, value: number): Promise<unknown>;
   samples(sensor: string, from: Date, to: Date): Promise<number[]>;
   dropBefore(sensor: string, time: Date): Promise<number>;
@@ -63,18 +65,19 @@ interface Recipes {
 }
 
 const NAMES =
-  'store, logIn, makeFolder, makeFile, remove, move, record, load, consume, addSample, samples, dropBefore, valuesOf';
+  'store, logIn, makeFolder, makeFile, remove, move, record, load, consume, enqueue, work, addSample, samples, dropBefore, valuesOf';
 /** The guide's functions, without its example calls. */
 const recipesFor = (client: QuorateClient): Recipes =>
   new Function('client', `${CODE.replaceAll(/^(await|const \{ cursor).*/gm, '')}; return { ${NAMES} };`)(client);
 
 /** Runs `play` with the recipes of four clients, which share no queue. */
-const race = (play: (apps: Recipes[], client: QuorateClient) => Promise<void>) =>
+const race = (play: (apps: Recipes[], client: QuorateClient, sleep: (ms: number) => Promise<void>) => Promise<void>) =>
   simulate(
-    ({ cluster, client }) =>
+    ({ cluster, client, sleep }) =>
       play(
         upTo(4).map(() => recipesFor(new TappedClient(cluster).client)),
         client,
+        sleep,
       ),
     { shards: 3 },
   );
@@ -116,16 +119,48 @@ test('records each version once, and consumes each event once although consumers
     const write = async (app: Recipes): Promise<void> => {
       for (const round of upTo(6)) {
         const crash = new AbortController();
-        const consuming = app.consume({ follow: true, signal: crash.signal }).catch((reason: unknown) => reason);
+        const consuming = app.consume({ signal: crash.signal }).catch((reason: unknown) => reason);
         await deposit(app, round % 2 === 0 ? 'ada' : 'bob');
         crash.abort('crash');
         expect(await consuming).toBe('crash');
       }
     };
     await Promise.all(apps.map(write));
-    await Promise.all(apps.map((app) => app.consume()));
+    await Promise.all(apps.map((app) => app.consume({ follow: false })));
     expect(await apps[0]!.load('ada')).toEqual({ version: 24, balance: 36 });
     expect(await apps[0]!.valuesOf({ prefix: 'totals/' })).toEqual([36, 36]);
+  }));
+
+test('runs each of 150 jobs once among competing workers', () =>
+  race(async (apps, client, sleep) => {
+    await Promise.all(upTo(150).map((id) => apps[0]!.enqueue({ id })));
+    const runs = apps.map(() => 0);
+    const worker = (app: Recipes, i: number) =>
+      app.work(async ({ id }, txn) => {
+        runs[i]!++;
+        await sleep(50);
+        txn.incr(`done/${id}`);
+      });
+    await Promise.all([...apps.map(worker), ...apps.map(worker)]);
+    expect([runs.reduce((sum, count) => sum + count), Math.min(...runs) > 20]).toEqual([150, true]);
+    expect(await apps[0]!.valuesOf({ prefix: 'done/' })).toEqual(upTo(150).map(() => 1));
+    expect(await client.count({ prefix: 'queue/' })).toBe(1);
+  }));
+
+test('gives the job of a stalled worker to another, and rejects the late acknowledgement', () =>
+  race(async ([a, b], client, sleep) => {
+    await a!.enqueue({ id: 1 });
+    const runFor = (name: string, ms: number) => (_: unknown, txn: Transaction) =>
+      sleep(ms).then(() => void txn.put(`done/${name}`, '1'));
+    const stalled = a!.work(runFor('stalled', 4_000), '1s');
+    await sleep(500);
+    await b!.work(runFor('early', 0));
+    await sleep(2_500);
+    // This worker still has its claim when the first one acknowledges.
+    await Promise.all([stalled, b!.work(runFor('second', 2_000))]);
+    expect((await Array.fromAsync(client.list({ prefix: 'done/' }))).map(({ key }) => `${key}`)).toEqual([
+      'done/second',
+    ]);
   }));
 
 test('drops only the old samples of one sensor while others arrive', () =>

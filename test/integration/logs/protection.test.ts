@@ -44,6 +44,7 @@ async function expectProtected({ client, cluster }: Scene) {
     for (const [name, write] of Object.entries(writes))
       await expect(write(), `${name} of ${key}`).rejects.toMatchObject(PROTECTED);
   }
+  await expect(client.log(`${LOG}/.consumers/c`).append('')).rejects.toMatchObject(PROTECTED);
   expect(await keysOf(client, 'a')).toEqual([]);
   // A branch that is not taken does no harm, and neither does a key that only lies near the entries.
   const unused = client.txn().ifAbsent(others[0]!).put(others[0]!, '').put(others[1]!, '');

@@ -65,7 +65,9 @@ scenario('refuses every kind of write until the promotion', async (scene) => {
   await promote(client, ALL);
   expect(await putCodes(to)).toEqual(['ok']);
   expect(await statusesOf(scene)).toMatchObject([{ state: 'promoted', read_only: false }]);
-  for (const [name, write] of Object.entries(writes)) if (name !== 'lock') await write();
+  // The append comes last, because its counter would remain in the deleted ranges.
+  const { lock: _, append, ...others } = writes;
+  for (const write of [...Object.values(others), append]) await write();
 });
 
 slowScenario('fails only the protected writes of a batch, and of puts that share a lease', async (scene) => {

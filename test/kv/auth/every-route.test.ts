@@ -63,7 +63,10 @@ function needsOf(method: string, path: string, op: string | undefined): keyof ty
 const endpoints = createEndpoints(api.admin.service, () => 0);
 const cases: { line: string; needs: keyof typeof ALLOWED; body?: object | undefined }[] = [
   ...DATA_ROUTES.map(({ name, method, path, query, op }) => ({
-    line: `${method} ${path.replace(/\{(key|name)\}/, op ? 'app/%7Bk%7D' : 'app/k').replace('{id}', LEASE)}?${op ? `op=${op}` : queryOf(query)}`,
+    line: `${method} ${path
+      .replace(/\{(key|name)\}/, op ? 'app/%7Bk%7D' : 'app/k')
+      .replace('{log}', 'app/%7Bk%7D')
+      .replace('{id}', LEASE)}?${op ? `op=${op}` : queryOf(query)}`,
     needs: needsOf(method, path, op),
     body: BODIES[name],
   })),

@@ -1,6 +1,5 @@
 /** Requests that read, write and list keys, and their outcomes. */
 import type { Writer } from '../auth/audited-write.ts';
-import type { LogStamp } from '../format/log-stamp.ts';
 import type { Allowance } from '../limits/allowance.ts';
 import type { ApiError } from '../result.ts';
 import type { Span } from '../telemetry/tracing.ts';
@@ -70,6 +69,19 @@ export interface AppendCommand extends KeyWrite, Expiry {
   readonly later?: number;
   /** The Unix time at which the request arrived. Needs feature level 6. */
   readonly timeMs?: number;
+}
+
+/**
+ * Marks a record as part of a log; see log-stamp.ts. Times are Unix times, or 0 for an append below feature level 6.
+ * A counter has the times of the last entry.
+ */
+export interface LogStamp {
+  readonly isCounter: boolean;
+  /** The time of the append that created the counter. It tells the log from others of the same name. */
+  readonly createdMs: number;
+  /** The time of the entry before this one. With it, a cursor can be checked after its own entry has been trimmed. */
+  readonly previousMs: number;
+  readonly appendedMs: number;
 }
 
 /** A put of an entry or the counter of a log, by a tool that copies the log. */

@@ -5,18 +5,12 @@
  *   stamp := is_counter:u8 created_ms:f64 previous_ms:f64 appended_ms:f64
  *   text  := ("entry" | "counter") ":" created_ms ":" previous_ms ":" appended_ms
  */
+
 import { parseInt64 } from '../data/counter.ts';
+import type { LogStamp } from '../data/keys.ts';
 import { logNameFault, logOf, positionOf } from '../data/log-keys.ts';
 
-/** Times are Unix times, or 0 for an append below feature level 6. A counter has the times of the last entry. */
-export interface LogStamp {
-  readonly isCounter: boolean;
-  /** The time of the append that created the counter. It tells the log from others of the same name. */
-  readonly createdMs: number;
-  /** The time of the entry before this one. With it, a cursor can be checked after its own entry has been trimmed. */
-  readonly previousMs: number;
-  readonly appendedMs: number;
-}
+export type { LogStamp };
 
 export const STAMP_BYTES = 25;
 export const STAMP_PATTERN = /^(entry|counter):(\d{1,15}):(\d{1,15}):(\d{1,15})$/;

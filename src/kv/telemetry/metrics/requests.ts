@@ -84,7 +84,7 @@ export const snapshotReadMetrics = ({ snapshots }: MetricSources): Metric[] => [
 ];
 
 export const watchMetrics = (node: MetricSources): Metric[] => [
-  gauge('quorate_watchers', 'Open watches', () => node.watches.watcherCount),
+  gauge('quorate_watchers', 'Open watches, and reads that wait for a log', () => node.watches.watcherCount),
   counter('quorate_watch_events_total', 'Events sent to watchers', () => byLabel('event', node.watches.eventCounts)),
   gauge(
     'quorate_watch_history_bytes',

@@ -10,7 +10,7 @@ import type { AppendCommand, KvRecord, WriteResult } from '../../../api/data/key
 import { entryKey, logNameFault } from '../../../api/data/log-keys.ts';
 import { type LogStamp, lastPositionOf } from '../../../api/format/log-stamp.ts';
 import { storeCount } from './incr.ts';
-import { refuseEntry } from './log-protection.ts';
+import { refuseAsCounter } from './log-protection.ts';
 import { defineWrite, expiryTime, type KeyAccess } from './write.ts';
 
 const TIME_AT = 4;
@@ -82,7 +82,7 @@ export const append = defineWrite<AppendCommand>({
     const command = { kind: 'append', key, value, contentType, ttlMs, earlier, later, condition, idempotency } as const;
     return hasTime ? Object.assign(command, { timeMs: wholeNumber(payload.readDoubleLE(TIME_AT), 'time') }) : command;
   },
-  refuseLogChange: refuseEntry,
+  refuseLogChange: refuseAsCounter,
   derivedKeys: entryKeysOf,
   apply(log, command) {
     const counter = log.read();

@@ -18,7 +18,7 @@ import {
 } from '../../../api/format/log-stamp.ts';
 import { quotedKey } from '../../../api/text/key-json.ts';
 import { storePosition } from './append.ts';
-import { logProtected, refuseEntry } from './log-protection.ts';
+import { logProtected, refuseAsCounter } from './log-protection.ts';
 import { defineWrite, expiryTime, type KeyAccess } from './write.ts';
 
 const VALUE_AT = 1 + STAMP_BYTES;
@@ -129,7 +129,10 @@ export const copy = defineWrite<CopyCommand>({
       idempotency,
     };
   },
-  refuseLogChange: (handle, key, { stamp }) => (stamp.isCounter ? refuseEntry(handle, key) : null),
+  refuseLogChange(handle, key, { stamp }) {
+    const log = stamp.isCounter ? key : logOf(key)!;
+    return refuseAsCounter(handle.open(log), log);
+  },
   derivedKeys: (_, { key, stamp, isMirrored }) => (stamp.isCounter || isMirrored ? [] : [logOf(asBuffer(key))!]),
   apply(key, command) {
     if (command.isMirrored) return store(key, command);

@@ -7,7 +7,7 @@
 import { LEVEL_6 } from '../../../../shardctrl/index.ts';
 import { hashTagEnd } from '../../../../shardctrl/model/slots.ts';
 import type { WriteResult } from '../../../api/data/keys.ts';
-import { entryKey, logOf, MAX_LOG_BYTES } from '../../../api/data/log-keys.ts';
+import { consumerOf, entryKey, logOf, MAX_LOG_BYTES } from '../../../api/data/log-keys.ts';
 import { lastPositionOf, UNTIMED } from '../../../api/format/log-stamp.ts';
 import { quotedKey } from '../../../api/text/key-json.ts';
 import type { StoreState } from '../state/store-state.ts';
@@ -51,13 +51,19 @@ export const refuseCounter = (handle: KeyHandle, key: Buffer): WriteResult | nul
       )
     : null;
 
-export function refuseEntry(handle: KeyHandle, key: Buffer): WriteResult | null {
+function refuseEntry(handle: KeyHandle, key: Buffer): WriteResult | null {
   const log = logAround(handle, key);
   if (log === null) return null;
   return logProtected(
     `the key ${quotedKey(key)} is an entry of the log ${quotedKey(log)}, which only an append writes`,
   );
 }
+
+/** The rule for a write that makes a key a counter. As one, an entry or a consumer could never be deleted. */
+export const refuseAsCounter = (handle: KeyHandle, key: Buffer): WriteResult | null =>
+  consumerOf(key) === null
+    ? refuseEntry(handle, key)
+    : logProtected(`the key ${quotedKey(key)} is a consumer of a log, and cannot be a log itself`);
 
 /** The rule for every write that has none of its own. */
 export const refuseLogKey = (handle: KeyHandle, key: Buffer): WriteResult | null =>

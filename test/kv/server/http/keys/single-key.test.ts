@@ -348,6 +348,8 @@ describe('service errors', () => {
     const statuses = Object.fromEntries(Object.entries(ERRORS).map(([code, { status }]) => [code, status]));
     expect(statuses).toEqual({
       key_not_found: 404,
+      log_protected: 409,
+      log_rewound: 409,
       read_only: 409,
       lease_not_found: 404,
       lock_not_found: 404,

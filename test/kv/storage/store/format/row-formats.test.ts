@@ -164,7 +164,7 @@ describe('a record', () => {
   });
 
   it('is checked for format, lengths and checksums', () => {
-    expect(headFault(AB, Buffer.of(3))).toBe('unknown record format 3');
+    expect(headFault(AB, Buffer.of(4))).toBe('unknown record format 4');
     for (const length of [0, 1, 39, 40, 41, row.length - 1]) {
       expect(headFault(AB, row.subarray(0, length))).toBe('record lengths do not add up');
     }
@@ -271,4 +271,14 @@ describe('an idempotency record', () => {
     expect(isIdempotencyKey(scope + 'x'.repeat(128))).toBe(true);
     for (const key of ['', 'x'.repeat(129), `${scope}x`]) expect(isIdempotencyKey(scope + key), key).toBe(false);
   });
+});
+
+it('stores the stamp of a log between the header and the value', () => {
+  const stamp = { isCounter: true, createdMs: 1, previousMs: 2, appendedMs: 3 };
+  const fields = { slot: 1, contentType: 'a/b', revision: 1, version: 1, expiresMs: 0, stamp };
+  const row = encodeRecord(Buffer.from('{a}'), fields, Buffer.from('7'));
+  expect([row[0], row.toString('hex', 45)]).toEqual([3, '01000000000000f03f0000000000000040000000000000084037']);
+  expect(decodeRecord(row)).toMatchObject({ stamp, value: Buffer.from('7') });
+  row[50]! ^= 1;
+  expect(headFault(Buffer.from('{a}'), row)).toContain('checksum');
 });
