@@ -23,6 +23,7 @@ const EXCLUDED: Record<string, string[]> = { fast: [SLOW_FILES], unit: [SLOW_FIL
 /** These need both cores of a small machine to meet the product's own timeouts, so they run after all others, in turn. */
 const ALONE = [
   'test/chaos/{main,existing}.slow.test.ts',
+  'test/e2e/attacks.slow.test.ts',
   'test/e2e/redis/{widest,extremes,huge-collections}.slow.test.ts',
 ];
 
