@@ -4,7 +4,7 @@
  * It is a LevelDB, because it has a row for each live key of the prefix, and because that locks out a concurrent run.
  */
 import { hash } from 'node:crypto';
-import { mkdir, readdir, rm, stat } from 'node:fs/promises';
+import { readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Level } from 'level';
 
@@ -35,11 +35,11 @@ export class RestoreJournal implements AsyncDisposable {
 
   /**
    * Deletes the journals in `directory` that have not been used for a week, and opens that of one restore.
+   * @param directory must exist, and be safe from other users
    * @param identity everything that makes two commands the same restore, except the backup
    * @param run is recorded if this becomes the first run
    */
   static async open(directory: string, identity: readonly unknown[], run: FirstRun): Promise<RestoreJournal> {
-    await mkdir(directory, { recursive: true, mode: 0o700 });
     for (const path of (await readdir(directory)).map((name) => join(directory, name)))
       if ((await stat(path)).mtimeMs < Date.parse(run.started) - KEEP_MS) await rm(path, { recursive: true });
     const path = join(directory, hash('sha256', JSON.stringify(identity)).slice(0, 32));

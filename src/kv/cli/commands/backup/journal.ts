@@ -1,5 +1,5 @@
 /** Finds the journal that tells a repeated `restore --prefix` from a new one. */
-import { accessSync, constants, mkdirSync } from 'node:fs';
+import { accessSync, constants, lstatSync, mkdirSync } from 'node:fs';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Restorable } from '../../../tools/backup/archive/backup-reader.ts';
@@ -14,13 +14,32 @@ function journalDirectory(): string {
     accessSync(directory, constants.W_OK);
     return directory;
   } catch {
-    return join(tmpdir(), `quorate-restores-${process.getuid?.()}`);
+    return temporaryJournalDirectory();
   }
 }
 
 /**
+ * A repeated restore must find this directory, so its name is predictable. Another user who creates it first could read
+ * the keys' names, make the restore skip keys, or link to a directory whose old files the restore would then delete.
+ */
+function temporaryJournalDirectory(): string {
+  const uid = process.getuid?.();
+  const directory = join(tmpdir(), `quorate-restores-${uid}`);
+  if (lstatSync(directory, { throwIfNoEntry: false }) === undefined)
+    mkdirSync(directory, { recursive: true, mode: 0o700 });
+  const stats = lstatSync(directory);
+  // Windows reports neither owners nor modes, but gives each user a temporary directory.
+  if (stats.isDirectory() && (uid === undefined || (stats.uid === uid && (stats.mode & 0o077) === 0))) return directory;
+  throw new CliError(
+    `cannot keep the restore's journal in ${directory}: it must be a directory that you own and others cannot access, ` +
+      'and not a link; remove it, or set XDG_STATE_HOME to a writable directory',
+  );
+}
+
+/**
  * @param identity the cluster, the selection and the flags that decide what is written
- * @throws CliError if the same `--at`, such as `15m`, has come to mean another point since the first run
+ * @throws CliError if the same `--at`, such as `15m`, has come to mean another point since the first run, or if there is
+ * no safe place for the journal
  */
 export async function openJournal(
   identity: readonly unknown[],
