@@ -20,23 +20,25 @@ const load = createRequire(import.meta.url);
 /** Written by deploy/build/leveldb.ts. */
 const PATCHED = join(load.resolve('quorate/package.json'), '../dist/leveldb');
 const COMPILE = join(PATCHED, 'compile.js');
+const NO_BUILD = 'it exists only for Linux and macOS, so use WSL or the container image';
 
+const canCompile = (): boolean => process.platform === 'linux' || process.platform === 'darwin';
 const loadPatched = (): typeof Level => (load(join(PATCHED, 'level.cjs')) as { Level: typeof Level }).Level;
 
 let selected: LevelBuild | undefined;
-let advice = `to build it, run: node "${COMPILE}"`;
 
 /**
  * Like `levelBuild`, but first compiles the patched build if it is wanted and does not load, which can take a minute.
  * The package has no install script, because package managers do not run one by default.
  */
 export async function provideLevelBuild(): Promise<LevelBuild> {
+  const wanted = wantedBuild();
   try {
-    if ((process.env['QUORATE_LEVELDB'] || 'patched') === 'patched') loadPatched();
+    if (wanted !== 'published' && canCompile()) loadPatched();
   } catch {
     const { provideBinary } = (await import(pathToFileURL(COMPILE).href)) as { provideBinary(): Promise<void> };
     await provideBinary().catch((error: Error) => {
-      advice = `cannot compile it: ${error.message}`;
+      selected ??= select(wanted, `cannot compile it: ${error.message}`);
     });
   }
   return levelBuild();
@@ -47,15 +49,19 @@ export async function provideLevelBuild(): Promise<LevelBuild> {
  * @throws if the variable is invalid, or demands a patched build that does not load
  */
 export function levelBuild(): LevelBuild {
-  selected ??= select(process.env['QUORATE_LEVELDB'] || undefined);
+  selected ??= select(wantedBuild(), canCompile() ? `to build it, run: node "${COMPILE}"` : NO_BUILD);
   return selected;
 }
 
-function select(wanted: string | undefined): LevelBuild {
+function wantedBuild(): LevelBuild['name'] | undefined {
+  const wanted = process.env['QUORATE_LEVELDB'] || undefined;
+  if (wanted === undefined || wanted === 'patched' || wanted === 'published') return wanted;
+  throw new Error(`QUORATE_LEVELDB: must be patched or published, not ${JSON.stringify(wanted)}`);
+}
+
+/** @param advice what to do if the patched build does not load */
+function select(wanted: LevelBuild['name'] | undefined, advice: string): LevelBuild {
   if (wanted === 'published') return { name: 'published', Level, reason: 'QUORATE_LEVELDB is set to published' };
-  if (wanted !== undefined && wanted !== 'patched') {
-    throw new Error(`QUORATE_LEVELDB: must be patched or published, not ${JSON.stringify(wanted)}`);
-  }
   try {
     return { name: 'patched', Level: loadPatched() };
   } catch (error) {
