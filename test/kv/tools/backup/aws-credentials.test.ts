@@ -1,10 +1,11 @@
 /** The sources of the S3 target's credentials, and their renewal. */
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { S3Target } from '../../../../src/kv/tools/backup/archive/s3-target.ts';
 import { CredentialsError } from '../../../../src/kv/tools/backup/archive/target.ts';
+import { needsPosix } from '../../../support/platform.ts';
 import { awsStandIn, sendError } from './aws-stand-in.ts';
 
 const HOUR_MS = 3_600_000;
@@ -161,6 +162,24 @@ it('uses the keys that the process of a profile prints', async () => {
   writeFileSync(script, `console.log('{"Version": 1, "AccessKeyId": "printed", "SecretAccessKey": "s"}')`);
   writeFileSync(join(directory, 'config'), `[default]\ncredential_process = "${process.execPath}" "${script}"\n`);
   expect(await open()()).toBe('printed');
+});
+
+it('fails if the process of a profile hangs, and ends that process', async (context) => {
+  needsPosix(context, 'exec in a shell');
+  const { directory, open } = await start();
+  const pidFile = join(directory, 'pid');
+  const command = `echo $$ > "${pidFile}.new" && mv "${pidFile}.new" "${pidFile}" && exec sleep 300`;
+  writeFileSync(join(directory, 'config'), `[default]\ncredential_process = ${command}\n`);
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  onTestFinished(() => void vi.useRealTimers());
+  const failure = open()().catch((error: unknown) => error);
+  await vi.waitUntil(() => existsSync(pidFile), { timeout: 30_000 });
+  vi.advanceTimersByTime(60_000);
+  expect(await failure).toEqual(
+    new CredentialsError('cannot get AWS credentials from the profile default: no response within 60 s'),
+  );
+  const pid = Number(readFileSync(pidFile, 'utf8'));
+  await vi.waitFor(() => expect(() => process.kill(pid, 0)).toThrow('ESRCH'), { timeout: 30_000 });
 });
 
 it('passes over a default profile that has only a region', async () => {

@@ -7,6 +7,7 @@ import { fromIni } from '@aws-sdk/credential-provider-ini';
 import { fromTokenFile } from '@aws-sdk/credential-provider-web-identity';
 import { systemClock } from '../../../client/system-ports.ts';
 import { type Profile, readProfile, regionOf } from './aws-profile.ts';
+import { withProviderTimeout } from './provider-timeout.ts';
 import { CredentialsError } from './target.ts';
 
 /** Keys from a file have no expiry time. Reading them again moves the command to new keys before the old ones end. */
@@ -21,7 +22,7 @@ export type Keys = Awaited<ReturnType<Provider>>;
 /** `origin` names the source for messages. `keys` is null for anonymous requests. */
 type Source = () => Promise<{ readonly origin: string; readonly keys: Keys | null; readonly profile: Profile }>;
 
-/** Returns a function that gives the current keys, or reads them anew. It rejects with `CredentialsError`. */
+/** Returns a function that gives the current keys, or reads them again. It rejects with `CredentialsError`. */
 export function awsCredentials(env: NodeJS.ProcessEnv): (isRejected: boolean) => ReturnType<Source> {
   // With `defaults_mode = auto`, the SDK would request a region from the metadata address of EC2, on any machine.
   process.env['AWS_EC2_METADATA_DISABLED'] ||= 'true';
@@ -41,7 +42,11 @@ export function awsCredentials(env: NodeJS.ProcessEnv): (isRejected: boolean) =>
     const causeOf = ({ message }: Error): string =>
       message.replace(/^Command failed: .*/, 'credential_process failed:');
     const fail = (error: Error) => Promise.reject(new CredentialsError(`cannot get ${origin}: ${causeOf(error)}`));
-    return async () => ({ origin, profile, keys: (await provider?.({ callerClientConfig }).catch(fail)) ?? null });
+    return async () => ({
+      origin,
+      profile,
+      keys: provider ? await withProviderTimeout(() => provider({ callerClientConfig })).catch(fail) : null,
+    });
   }
 
   return async (isRejected) => {
