@@ -46,6 +46,20 @@ describe.skipIf(!HAS_CHROMIUM)('the safeguards of the web console', () => {
     expect([String(stored.value), Math.ceil(stored.expiresInMs! / MINUTE_MS / 10)]).toEqual(['newer', 9]);
   });
 
+  it('shows the TTL that an overwrite keeps, and can remove it', async () => {
+    await client.put('renewed', 'old');
+    await visit('keys?key=renewed');
+    await tab.press('Edit');
+    await tab.labelled('Value').fill('mine');
+    await client.put('renewed', 'newer', { ttl: '7d' });
+    await tab.labelled('Overwrite it, even if it changes again').check();
+    await expect.poll(() => tab.labelled('TTL').inputValue(), { timeout: 10_000 }).toBe('7d');
+    await tab.labelled('TTL').fill('');
+    await save();
+    const stored = (await client.get('renewed'))!;
+    expect([String(stored.value), stored.expiresInMs]).toEqual(['mine', null]);
+  });
+
   it('overwrites and deletes a key that is written all the time, when told to', async () => {
     tab.provoked = /404/;
     await client.put('busy', '0');

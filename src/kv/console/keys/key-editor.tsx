@@ -42,11 +42,14 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
   const originalType = original?.contentType ?? 'text/plain; charset=utf-8';
   const [contentType, setContentType] = useState(originalType);
   const baseTtl = useMemo(() => remainingTtl(base, Date.now()), [base]);
+  // An overwrite keeps the expiry of the latest state, so the TTL field must follow that state.
+  const shown = (overwrites && current) || base;
+  const shownTtl = useMemo(() => (shown === base ? baseTtl : remainingTtl(shown, Date.now())), [shown, base]);
   // Undefined while the key is to keep its expiry.
   const [ttl, setTtl] = useState<string>();
   const hasOwnValue = draft.text !== originalDraft.text || draft.encoding !== originalDraft.encoding;
   const hasOwnContents = hasOwnValue || contentType !== originalType;
-  const changed = hasOwnContents || name !== initial.name || (ttl ?? baseTtl) !== baseTtl;
+  const changed = hasOwnContents || name !== initial.name || (ttl ?? shownTtl) !== shownTtl;
   const write = useWrite(changed);
   const readable = current !== undefined;
   const onlyExpiry = Boolean(base && current) && !hasOwnContents && ttl !== undefined;
@@ -116,14 +119,14 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
         <Field
           label="TTL"
           hint="Such as 90s, 1h30m or 7d."
-          value={ttl ?? baseTtl}
-          onChange={(text) => setTtl(requestedTtl(text, base))}
+          value={ttl ?? shownTtl}
+          onChange={(text) => setTtl(requestedTtl(text, shown))}
         >
           {(control) => (
             <input
               {...control}
               ref={collection ? focus : null}
-              placeholder={base?.lease ? 'Keep the lease' : 'No expiry'}
+              placeholder={shown?.lease ? 'Keep the lease' : 'No expiry'}
             />
           )}
         </Field>
