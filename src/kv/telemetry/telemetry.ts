@@ -72,8 +72,7 @@ export function startTelemetry(node: string, log: Pick<NodeLogger, 'warn'>): Tel
       // With 200, Prometheus would count the scrape as a success, and no alert would fire.
       return {
         status: 500,
-        body: Buffer.from(`cannot collect the metrics: ${err}
-`),
+        body: Buffer.from(`cannot collect the metrics: ${err}\n`),
       };
     }
   });

@@ -77,7 +77,7 @@ describe('a blank replica whose database is damaged', () => {
     ['corrupt', ['n2', 'n3']],
     ['corrupt', NODES],
     ['missing', NODES],
-  ] as const)('starts anew if that is %s on %j, at any feature level', async (damage, victims) => {
+  ] as const)('starts again if that is %s on %j, at any feature level', async (damage, victims) => {
     await pausePlan('split', LEVEL_5);
     await restartWith(damage, victims);
     expect(cluster.nodes.flatMap(({ host }) => host.corrupt())).toEqual([]);

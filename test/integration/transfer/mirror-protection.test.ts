@@ -118,7 +118,7 @@ it('answers READONLY over the Redis protocol, and serves the other commands of a
 });
 
 slowScenario('lets keys expire and leases end under the empty prefix', async (scene) => {
-  const { source, destination, start, sleep, until } = scene;
+  const { source, destination, start, until } = scene;
   const lease = await destination.grantLease({ ttl: '1h' });
   await destination.put('leased', 'v', { lease });
   await reset(destination, ALL);
@@ -133,8 +133,7 @@ slowScenario('lets keys expire and leases end under the empty prefix', async (sc
   await source.put('brief', 'v', { ttl: '10s' });
   await mirrorOnce(scene, ALL);
   expect(await contentsOf(destination)).toHaveLength(1);
-  await sleep(12_000);
-  expect(await contentsOf(destination)).toEqual([]);
+  await until(async () => (await contentsOf(destination)).length === 0);
 });
 
 slowScenario('holds on a node with an outdated map, which also accepts writes after the promotion', async (scene) => {

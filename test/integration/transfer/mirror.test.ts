@@ -137,15 +137,18 @@ slowScenario('overwrites a destination with data only after a reset', async (sce
   await scene.expectEqual(scene.start().mirror);
 });
 
-slowScenario('stops for good when the destination is promoted', async ({ source, destination, start, expectEqual }) => {
-  const { mirror, ended } = start();
-  await expectEqual(mirror);
-  await promote(destination, ALL);
-  await source.put('late', 'v');
-  expect(await ended).toMatch(/promoted.*stop this mirror$/);
-  expect(await start().ended).toContain('promoted');
-  expect(await contentsOf(destination)).toEqual([]);
-});
+slowScenario(
+  'stops permanently when the destination is promoted',
+  async ({ source, destination, start, expectEqual }) => {
+    const { mirror, ended } = start();
+    await expectEqual(mirror);
+    await promote(destination, ALL);
+    await source.put('late', 'v');
+    expect(await ended).toMatch(/promoted.*stop this mirror$/);
+    expect(await start().ended).toContain('promoted');
+    expect(await contentsOf(destination)).toEqual([]);
+  },
+);
 
 slowScenario('rejects its own source as destination, and another source', async ({ source, destination, start }) => {
   expect(await start({ destination: source }).ended).toContain('the same cluster');

@@ -205,7 +205,7 @@ function endAttempt(state: ControllerState, batch: SlotBatch, pauseMs: number | 
  * they would forget their votes and entries. Another group takes its place.
  *
  * A batch in flight may have been installed, which makes the shard the only owner of its slots. `unfrozen` must therefore
- * list all batches to the shard, and the proposer must know that their sources serve the slots for good.
+ * list all batches to the shard, and the proposer must know that their sources will keep serving the slots.
  */
 export const replaceNewShard = defineCommand(
   'replace_new_shard',

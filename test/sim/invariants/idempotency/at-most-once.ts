@@ -41,7 +41,7 @@ export class AtMostOnce {
     const now = JSON.stringify(result);
     const first = this.#results.get(name);
     if (first === undefined) {
-      // A refusal changes nothing and is not recorded, so a repeat of the write is executed anew.
+      // A refusal changes nothing and is not recorded, so a repeat of the write is executed again.
       if (!isRefusal(result)) this.#results.set(name, { fingerprint, result: now });
       return null;
     }
