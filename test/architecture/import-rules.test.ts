@@ -35,7 +35,7 @@ const ADAPTERS = [
   /^src\/kv\/telemetry\/(stdout-logger|traces\/(otlp-export|sdk-options))\.ts$/,
   /^src\/kv\/tools\/import\/(redis-connection|source-clock)\.ts$/,
   /^src\/kv\/tools\/(bench\/http-pool|backup\/restore-journal)\.ts$/,
-  /^src\/kv\/tools\/backup\/archive\/(cipher|key-file|directory-target|s3-target|aws-profile)\.ts$/,
+  /^src\/kv\/tools\/backup\/archive\/(cipher|key-file|directory-target|s3-target|aws-profile|provider-timeout)\.ts$/,
   /^src\/kv\/(storage\/engine|console|config\/tls|server\/(admission|http)|node\/embedded|chaos|cli)\//,
   /^src\/kv\/redis\/(redis-api|scripts\/script-(thread|worker)|connections\/connection)\.ts$/,
   /^src\/kv\/client\/(transport\/.*|system-ports)\.ts$/,
