@@ -17,14 +17,22 @@ let client: QuorateClient;
 beforeAll(async () => {
   cluster = await LocalCluster.start({ secure: true, redis: true });
   client = cluster.connect();
+  // The log's slot belongs to s1.
+  await client.txn().append('{b}', 'entry').put('{b}/.consumers/c', '0').commit();
 });
 
 afterAll(() => cluster.close());
 
 const quorate = (...args: string[]) => outputOf(cluster, args);
 
-/** The controller's leader exports every metric. */
-const scrape = async () => String((await rawRequest((await cluster.leaderOf('controller')).http, '/metrics')).body);
+const metricsOf = async (group: string) =>
+  String((await rawRequest((await cluster.leaderOf(group)).http, '/metrics')).body);
+const CONSUMER_LAG = /^(# \w+ )?quorate_log_consumer_lag\b.*\n+/gm;
+
+/** The controller's leader exports every metric but the lag of consumers, for which it would have to lead a shard. */
+const scrape = async () =>
+  (await metricsOf('controller')).replace(CONSUMER_LAG, '') +
+  ((await metricsOf('s1')).match(CONSUMER_LAG) ?? []).join('');
 
 it('exports exactly the documented metrics, types and labels from the start', async () => {
   const rows = readRepositoryFile('docs/operators/monitoring.md').matchAll(

@@ -56,6 +56,10 @@ export class Authenticator implements AuthService {
     this.audit = options.audit;
   }
 
+  get isEnabled(): boolean {
+    return this.#options.settings !== undefined;
+  }
+
   /** Null if authentication is off. */
   get cacheAgeMs(): number | null {
     return this.#options.settings === undefined ? null : this.#options.cache.ageMs;

@@ -17,7 +17,12 @@ export function propose(replica: Replica, data: Uint8Array): Promise<ProposalOut
 }
 
 /** Settles like `promise`, or resolves to `fallback` after `timeoutMs`. */
-export function withTimeout<T, L>(clock: Clock, promise: Promise<T>, timeoutMs: number, fallback: L): Promise<T | L> {
+export function withTimeout<T, L>(
+  clock: Pick<Clock, 'after'>,
+  promise: Promise<T>,
+  timeoutMs: number,
+  fallback: L,
+): Promise<T | L> {
   return new Promise((resolve, reject) => {
     const timer = clock.after(timeoutMs, () => resolve(fallback));
     promise.then(

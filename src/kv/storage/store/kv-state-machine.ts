@@ -58,6 +58,7 @@ import { type SlotCopy, slotCopies } from './recovery/slot-copies.ts';
 import type { KvResult } from './registry.ts';
 import { rowFault } from './row-faults.ts';
 import { SubjectKind, type TrackedChange } from './state/change-table.ts';
+import { consumerKeys } from './state/consumer-index.ts';
 import type { History } from './state/history.ts';
 import type { RecentChanges } from './state/recent-changes.ts';
 import { queryRecord, SLOT_INDEX_ROWS } from './state/record-table.ts';
@@ -422,6 +423,11 @@ export class KvStateMachine implements StateMachine {
 
   estimateKeys(prefixes: readonly Buffer[], nowMs: number): Promise<KeyEstimate[]> {
     return estimateKeys(this.#opened, this.#rows, this.#servedNow(), prefixes, nowMs);
+  }
+
+  /** See `consumerKeys` in state/consumer-index.ts. */
+  consumerKeys(maxRows: number): Promise<Buffer[]> {
+    return consumerKeys(this.#opened, this.#rows, maxRows);
   }
 
   /** The memory of the idempotency filter. 0 before the state is open. */

@@ -2,6 +2,7 @@
 import type { LogStorage, NodeId } from '../../../raft/index.ts';
 import { authMetrics } from './auth.ts';
 import { clusterMetrics, planMetrics } from './cluster.ts';
+import { consumerMetrics } from './consumers.ts';
 import type { Metric } from './metric.ts';
 import { raftMetrics } from './raft.ts';
 import { leaseMetrics, requestMetrics, snapshotReadMetrics, transactionMetrics, watchMetrics } from './requests.ts';
@@ -15,6 +16,7 @@ export const nodeMetrics = (self: NodeId, node: MetricSources, log: LogStorage):
   ...snapshotReadMetrics(node),
   ...watchMetrics(node),
   ...leaseMetrics(node),
+  ...consumerMetrics(node),
   ...authMetrics(node),
   ...clusterMetrics(self, node),
   ...raftMetrics(node),

@@ -13,6 +13,7 @@ import { expiresOf, hashRecord, recordFault, revisionOf } from '../../../../src/
 import {
   decodeKeyExpiry,
   idOfIdempotencyRow,
+  keyOfConsumerIndex,
   keyOfRecord,
   keyOfSlotIndex,
   subjectOfExpiry,
@@ -158,6 +159,11 @@ class RowChecker {
       index,
       this.#of(Table.SlotIndex).map(({ key }) => `${key.readUInt16BE(1)} ${hex(keyOfSlotIndex(key))}`),
     );
+    for (const { key: row } of this.#of(Table.ConsumerIndex)) {
+      const key = keyOfConsumerIndex(row);
+      if (!index.has(`${slotOfKey(key)} ${hex(key)}`))
+        this.#violations.push(`consumer row ${key} belongs to no record`);
+    }
     const found = this.#of(Table.KeyExpiry).map(({ key, value }) => {
       const { slot, revision } = decodeKeyExpiry(value) ?? { slot: Number.NaN, revision: Number.NaN };
       return `${timeOfExpiry(key)} ${slot} ${revision} ${hex(subjectOfExpiry(key))}`;

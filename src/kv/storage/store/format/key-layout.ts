@@ -22,6 +22,7 @@
  *   0x17 home:u32 index:u64 prepared part of a transaction (txn-table.ts)
  *   0x18 home:u32 index:u64 transaction record (txn-table.ts). For a shared commit, both keys end in serial:u32.
  *   0x1b [number:u64]       change history (history.ts)
+ *   0x1c key                consumer index; value ignored (consumer-index.ts)
  *
  *   id      := slot:u16 key_length:u16 key idempotency_key
  *   subject := slot:u16 kind:u8 key_length:u16 key idempotency_key
@@ -53,6 +54,7 @@ export const Table = {
   TxnPrepared: 0x17,
   TxnRecord: 0x18,
   History: 0x1b,
+  ConsumerIndex: 0x1c,
 } as const;
 export type Table = (typeof Table)[keyof typeof Table];
 
@@ -121,6 +123,10 @@ export const slotOfIndex = (row: Buffer): number => row.readUInt16BE(1);
 
 export const keyOfSlotIndex = (row: Buffer): Buffer => row.subarray(3);
 
+export const consumerIndexKey = (key: Uint8Array): Buffer => Buffer.concat([tableStart(Table.ConsumerIndex), key]);
+
+export const keyOfConsumerIndex = (row: Buffer): Buffer => row.subarray(1);
+
 /** Returns the row key of the idempotency record for a key and an idempotency key. */
 export function idempotencyRowKeyOf(key: Uint8Array, idempotencyKey: string, slot = slotOfKey(key)): Buffer {
   const row = idempotencyId(slot, key, idempotencyKey, 1);
@@ -164,6 +170,8 @@ export function slotOfRow(row: Buffer): number | null {
   switch (row[0]) {
     case Table.Record:
       return slotOfKey(keyOfRecord(row));
+    case Table.ConsumerIndex:
+      return slotOfKey(keyOfConsumerIndex(row));
     case Table.KeyExpiry:
       return slotOfKey(subjectOfExpiry(row));
     case Table.SlotIndex:

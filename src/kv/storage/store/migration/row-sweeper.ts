@@ -106,6 +106,7 @@ export class RowSweeper {
       bySlot(slotIndexKey),
       bySlot(idempotencyStart),
       whole(Table.KeyExpiry),
+      whole(Table.ConsumerIndex),
       unowned.historyEnd > 0 ? [{ gte: historyKey(0), lt: historyKey(unowned.historyEnd) }] : [],
     ];
     return { unowned, tables: tables.filter((ranges) => ranges.length > 0) };

@@ -27,6 +27,7 @@ const KEPT_TABLES: ReadonlySet<Table> = new Set([
   Table.SlotIndex,
   Table.Idempotency,
   Table.KeyExpiry,
+  Table.ConsumerIndex,
   Table.History,
   Table.Unowned,
 ]);

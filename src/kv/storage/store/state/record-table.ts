@@ -1,5 +1,5 @@
 /**
- * Reads, writes and removes records and idempotency records, keeping the slot index, expiry index, slot totals and
+ * Reads, writes and removes records and idempotency records, keeping the indexes, slot totals and
  * idempotency filter consistent with them. A parameter `old` is the row currently stored.
  */
 
@@ -21,6 +21,7 @@ import {
   revisionOf,
 } from '../../../api/format/record-codec.ts';
 import {
+  consumerIndexKey,
   encodeKeyExpiry,
   idempotencyRowKeyOf,
   idOfIdempotencyRow,
@@ -30,6 +31,7 @@ import {
   Table,
   tableStart,
 } from '../format/key-layout.ts';
+import { isIndexedConsumer } from './consumer-index.ts';
 import type { StoreState } from './store-state.ts';
 
 const NO_VALUE = Buffer.alloc(0);
@@ -114,6 +116,8 @@ export function putRecord(
     slots.subtract(slot, key.length + old.length, true);
   }
   rows.put(rowKey, row);
+  // Not only for a new key: it may have been created below feature level 6.
+  if (isIndexedConsumer(state, key)) rows.put(consumerIndexKey(key), INDEX_VALUE);
   if (expiresMs !== 0) {
     rows.put(keyExpiryKey(expiresMs, key), encodeKeyExpiry(slot, revisionOf(row)));
     state.due[reservedKindOf(key)]!.rowAdded(expiresMs);
@@ -126,6 +130,7 @@ export function removeRecord(state: StoreState, slot: number, key: Uint8Array, r
   const { rows, slots } = state;
   rows.delete(rowKey);
   rows.delete(slotIndexKey(slot, key));
+  if (isIndexedConsumer(state, key)) rows.delete(consumerIndexKey(key));
   const expiresMs = expiresOf(old);
   if (expiresMs !== 0) rows.delete(keyExpiryKey(expiresMs, key));
   hashRecord(key, old);

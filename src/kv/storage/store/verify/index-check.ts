@@ -31,6 +31,14 @@ export class IndexCheck {
     expiry: balance(0x1d3a7c13),
   };
 
+  /** By slot: the keys of consumers minus the rows of the consumer index. */
+  readonly #unindexedConsumers = new Int32Array(SLOT_COUNT);
+
+  /** A key from below feature level 6 has no row in the consumer index, so only surplus rows are a fault. */
+  countConsumer(slot: number, what: 'record' | 'row'): void {
+    this.#unindexedConsumers[slot]! += what === 'record' ? 1 : -1;
+  }
+
   /** Adds an index row that a record requires. */
   expected(kind: IndexKind, slot: number, key: Uint8Array, value: Uint8Array = IGNORED_VALUE): void {
     const { seed, counts } = this.#balances[kind];
@@ -48,7 +56,8 @@ export class IndexCheck {
 
   /** After the scan, describes what is wrong with the slot's index rows, or returns null. */
   fault(slot: number): string | null {
-    if (this.#isBalanced(slot)) return null;
+    const surplus = -this.#unindexedConsumers[slot]!;
+    if (this.#isBalanced(slot)) return surplus > 0 ? `${rows(surplus)} of the consumer index too many` : null;
     const parts = KINDS.flatMap((kind) => {
       const missing = this.#balances[kind].counts[slot]!;
       if (missing === 0) return [];

@@ -1,12 +1,14 @@
 /** Scans all records and index rows of a checkpoint, verifies their checksums and recomputes each slot's totals. */
 import type { EngineRow } from '../../../../raft/index.ts';
 import { SLOT_COUNT, slotOfKey } from '../../../../shardctrl/index.ts';
+import { consumerOf } from '../../../api/data/log-keys.ts';
 import { hashIdempotency, idempotencyFault } from '../../../api/format/idempotency-codec.ts';
 import { expiresOf, hashRecord, headFault, revisionOf, slotOf, valueFault } from '../../../api/format/record-codec.ts';
 import {
   encodeKeyExpiry,
   idOfIdempotencyRow,
   keyExpiryKey,
+  keyOfConsumerIndex,
   keyOfRecord,
   keyOfSlotIndex,
   subjectOfExpiry,
@@ -43,6 +45,7 @@ export class RecordScan {
       [Table.SlotIndex, (key) => this.#indexed(key)],
       [Table.Idempotency, (key, value) => this.#idempotency(idOfIdempotencyRow(key), value)],
       [Table.KeyExpiry, (key, value) => this.#keyExpiry(key, value)],
+      [Table.ConsumerIndex, (key) => this.#consumer(key)],
     ];
     for (const [table, visit] of tables) {
       const visitRow = (row: EngineRow): boolean => {
@@ -60,6 +63,7 @@ export class RecordScan {
     const bytes = key.length + row.length;
     this.recordBytes += bytes;
     this.indexes.expected('index', slot, key);
+    if (consumerOf(key) !== null) this.indexes.countConsumer(slot, 'record');
     const inHead = headFault(key, row);
     const fault = inHead ?? valueFault(row);
     if (fault !== null) this.#findings.add('rotten', [[slot, slot]], key, fault);
@@ -104,6 +108,12 @@ export class RecordScan {
   #keyExpiry(row: Buffer, value: Buffer): void {
     if (row.length <= TIME_BYTES) return this.#invalidKey('expiry', row);
     this.indexes.found('expiry', slotOfKey(subjectOfExpiry(row)), row, value);
+  }
+
+  #consumer(row: Buffer): void {
+    const key = keyOfConsumerIndex(row);
+    if (consumerOf(key) === null) return this.#invalidKey('index', row);
+    this.indexes.countConsumer(slotOfKey(key), 'row');
   }
 
   #invalidKey(what: 'index' | 'expiry', row: Buffer): void {

@@ -1,7 +1,12 @@
 /** Tests rarer kinds of corruption and cancelled checkpoint scans. */
 import { describe, expect, it, vi } from 'vitest';
 import { encodeRecord } from '../../../../../src/kv/api/format/record-codec.ts';
-import { recordKey, slotIndexKey, Table } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import {
+  consumerIndexKey,
+  recordKey,
+  slotIndexKey,
+  Table,
+} from '../../../../../src/kv/storage/store/format/key-layout.ts';
 import type { Checkpoint, CheckpointRequest, ScanPace } from '../../../../../src/kv/storage/store/index.ts';
 import { tableRows } from '../../../../../src/kv/storage/store/state/slot-table.ts';
 import { slotOfKey } from '../../../../../src/shardctrl/index.ts';
@@ -37,12 +42,15 @@ describe('a checkpoint reports', () => {
     expect((await listed(shard)).records[0]).toMatchObject({ key: KEY, token: '', state: 'rotten', revision });
   });
 
-  it.each([Table.SlotIndex, Table.Idempotency, Table.KeyExpiry])('a truncated row key in table %i', async (table) => {
-    const shard = await holding();
-    await shard.engine.write([{ key: Buffer.of(table, 0), value: NOTHING }]);
-    const { findings } = await scanReport(shard);
-    expect(findings).toMatchObject([{ kind: 'rotten', slots: [], detail: expect.stringMatching(/\w/) }]);
-  });
+  it.each([Table.SlotIndex, Table.Idempotency, Table.KeyExpiry, Table.ConsumerIndex])(
+    'a truncated row key in table %i',
+    async (table) => {
+      const shard = await holding();
+      await shard.engine.write([{ key: Buffer.of(table, 0), value: NOTHING }]);
+      const { findings } = await scanReport(shard);
+      expect(findings).toMatchObject([{ kind: 'rotten', slots: [], detail: expect.stringMatching(/\w/) }]);
+    },
+  );
 
   it('a record with the wrong slot', async () => {
     const shard = await holding();
@@ -50,6 +58,18 @@ describe('a checkpoint reports', () => {
     await shard.engine.write([{ key: recordKey(KEY), value: encodeRecord(KEY, fields, NOTHING) }]);
     const { findings } = await scanReport(shard);
     expect(findings[0]).toMatchObject({ kind: 'rotten', slots: A, detail: 'record header has the wrong slot 5' });
+  });
+
+  it('a row of the consumer index without its key, but not an older key without its row', async () => {
+    const shard = await shardAfter(put('{a}/.consumers/c', '1'));
+    const row = (name: string, value: Buffer | null) => ({
+      key: consumerIndexKey(Buffer.from(`{a}/.consumers/${name}`)),
+      value,
+    });
+    await shard.engine.write([row('c', null)]);
+    expect(await found(shard)).toEqual([]);
+    await shard.engine.write([row('c', NOTHING), row('d', NOTHING)]);
+    expect(await found(shard)).toEqual(['index: 1 row of the consumer index too many']);
   });
 
   it('an index row with the wrong key', async () => {
