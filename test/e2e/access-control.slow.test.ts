@@ -61,6 +61,7 @@ it('grants append through the CLI', () => {
   onTestFinished(() => void quorate(`tokens revoke ${id}`));
   expect(quorate('tokens whoami', token).stdout).toContain('append {audit}a');
   expect(quorate('log append {audit}a paid', token).status).toBe(0);
+  expect(quorate('log read {audit}a', token).stdout).toMatch(/^1\s+paid$/m);
   expect(quorate('del {audit}a', token)).toMatchObject({ status: 1, stderr: expect.stringContaining('may not write') });
 });
 

@@ -44,6 +44,29 @@ it('lets the client append in every way, without one denied request', async () =
   expect(denials()).toBe(before + 1);
 });
 
+it('lets the client read and follow a log, but not consume, trim or delete it', async () => {
+  const { client } = new TappedClient(secure.cluster, { token });
+  const log = client.log('{a}read');
+  const play = async () => {
+    await log.append('first');
+    const entries = log.read({ follow: true });
+    expect((await entries.next()).value).toMatchObject({ position: '1' });
+    const waiting = entries.next();
+    await log.append('second');
+    expect((await waiting).value).toMatchObject({ position: '2', value: Buffer.from('second') });
+    await entries.return();
+    expect(await log.info()).toMatchObject({ first: '1', last: '2' });
+    const others = [
+      () => log.consume('c', () => {}),
+      () => log.trim(2),
+      () => log.delete(),
+      () => client.log('{b}').info(),
+    ];
+    for (const call of others) await expect(call()).rejects.toMatchObject({ code: 'permission_denied' });
+  };
+  await secure.cluster.settle(play());
+});
+
 it.each([
   { op: 'get', key: '{a}log' },
   { op: 'get', key: ENTRY },

@@ -58,6 +58,16 @@ it('follows the log and the position, and ends with the key', async () => {
   expect((await indexRows(cluster, 1)) + (await indexRows(cluster, 2))).toBe(2);
 });
 
+it('reports a consumer that has stopped, until its log is deleted', async () => {
+  const { cluster, client } = await open();
+  const log = client.log('{a}');
+  await cluster.settle(log.consume('billing', () => {}, { follow: false }));
+  await cluster.settle(log.append('entry'));
+  expect(await series(cluster)).toEqual([['{a} billing', 1]]);
+  await cluster.settle(log.delete());
+  expect(await series(cluster)).toEqual([]);
+});
+
 it('survives a restart of all nodes, a move and a split', { tags: 'slow' }, async () => {
   const { cluster, put } = await open();
   for (let i = 0; i < 20; i++) await put(`{${i}}/.consumers/c`, '0');
