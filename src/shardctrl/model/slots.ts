@@ -31,10 +31,16 @@ export function crc16(bytes: Uint8Array, start = 0, end = bytes.length): number 
 /** Keys that are longer than this are the store's own. They have the slot of what follows these bytes. */
 const RESERVED_PREFIX_BYTES = 1_026;
 
+/** Keys are short, so a loop is faster than the native search of a `Buffer`. */
+function indexOf(key: Uint8Array, byte: number, from: number): number {
+  for (let at = from; at < key.length; at++) if (key[at] === byte) return at;
+  return -1;
+}
+
 /** Returns the index of the `}` that ends the key's hash tag, or -1 if the key has no tag. */
 export function hashTagEnd(key: Uint8Array): number {
-  const open = key.indexOf(OPEN_BRACE);
-  const close = open === -1 ? -1 : key.indexOf(CLOSE_BRACE, open + 1);
+  const open = indexOf(key, OPEN_BRACE, 0);
+  const close = open === -1 ? -1 : indexOf(key, CLOSE_BRACE, open + 1);
   return close > open + 1 ? close : -1;
 }
 
@@ -42,5 +48,5 @@ export function hashTagEnd(key: Uint8Array): number {
 export function slotOfKey(key: Uint8Array): number {
   if (key.length > RESERVED_PREFIX_BYTES) return slotOfKey(key.subarray(RESERVED_PREFIX_BYTES));
   const close = hashTagEnd(key);
-  return (close === -1 ? crc16(key) : crc16(key, key.indexOf(OPEN_BRACE) + 1, close)) & 0x3fff;
+  return (close === -1 ? crc16(key) : crc16(key, indexOf(key, OPEN_BRACE, 0) + 1, close)) & 0x3fff;
 }

@@ -68,7 +68,7 @@ export interface AppendCommand extends KeyWrite, Expiry {
   readonly earlier?: number;
   readonly later?: number;
   /** The Unix time at which the request arrived. Needs feature level 6. */
-  readonly timeMs?: number;
+  readonly timeMs?: number | undefined;
 }
 
 /**

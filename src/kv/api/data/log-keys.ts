@@ -11,17 +11,36 @@ import type { KeyRange } from './keys.ts';
 
 const POSITION_DIGITS = 20;
 const SLASH = 0x2f;
+const ZERO = 0x30;
 const CONSUMERS = Buffer.from('/.consumers/');
 export const MAX_LOG_BYTES = MAX_KEY_BYTES - 1 - POSITION_DIGITS;
 
-export const entryKey = (log: Uint8Array, position: bigint | string): Buffer =>
-  Buffer.concat([log, Buffer.from(`/${String(position).padStart(POSITION_DIGITS, '0')}`)]);
+export function entryKey(log: Uint8Array, position: bigint | string): Buffer {
+  const digits = String(position);
+  const key = Buffer.allocUnsafe(log.length + 1 + POSITION_DIGITS);
+  key.set(log);
+  key[log.length] = SLASH;
+  for (let i = 1; i <= POSITION_DIGITS; i++)
+    key[key.length - i] = i <= digits.length ? digits.charCodeAt(digits.length - i) : ZERO;
+  return key;
+}
+
+/** Keys are short, so a loop is faster than a native comparison. */
+function hasAt(key: Buffer, at: number, part: Buffer): boolean {
+  for (let i = 0; i < part.length; i++) if (key[at + i] !== part[i]) return false;
+  return true;
+}
 
 /** Returns the position of the entry of `log` that has this key, or null if it is any other key. */
 export function positionOf(log: Buffer, key: Buffer): bigint | null {
-  if (key.length !== log.length + 1 + POSITION_DIGITS || log.compare(key, 0, log.length) !== 0) return null;
-  const suffix = key.toString('latin1', log.length);
-  return /^\/\d+$/.test(suffix) ? BigInt(suffix.slice(1)) : null;
+  if (key.length !== log.length + 1 + POSITION_DIGITS || key[log.length] !== SLASH || !hasAt(key, 0, log)) return null;
+  let position = 0;
+  for (let at = log.length + 1; at < key.length; at++) {
+    const digit = key[at]! - ZERO;
+    if (digit < 0 || digit > 9) return null;
+    position = 10 * position + digit;
+  }
+  return BigInt(Number.isSafeInteger(position) ? position : key.toString('latin1', log.length + 1));
 }
 
 /** Returns the name of the log of which the key would be an entry, or null. */
@@ -49,10 +68,12 @@ export const consumerKey = (log: Uint8Array, name = ''): Buffer => Buffer.concat
 
 /** Returns null if the key is not that of a consumer. */
 export function consumerOf(key: Buffer): { readonly log: Buffer; readonly name: string } | null {
-  const at = key.lastIndexOf(CONSUMERS);
-  if (at < 0) return null;
-  const [log, name] = [key.subarray(0, at), key.subarray(at + CONSUMERS.length)];
-  return name.length > 0 && !name.includes(SLASH) && logNameFault(log) === null ? { log, name: name.toString() } : null;
+  let nameAt = key.length;
+  while (nameAt > 0 && key[nameAt - 1] !== SLASH) nameAt--;
+  const at = nameAt - CONSUMERS.length;
+  if (nameAt === key.length || at < 0 || !hasAt(key, at, CONSUMERS)) return null;
+  const log = key.subarray(0, at);
+  return logNameFault(log) === null ? { log, name: key.toString('utf8', nameAt) } : null;
 }
 
 /** A place in a log, just after the entry at `position`. */

@@ -152,15 +152,13 @@ export function decodeRecord(row: Buffer): KvRecord {
   const contentType =
     type === EXPLICIT_TYPE ? row.toString('utf8', TEXT_AT + 2, textEnd(row)) : contentTypeOfCode(type);
   if (contentType === undefined) throw new Error(`invariant: a record with the unknown content type ${type}`);
-  const record = {
-    value: row.subarray(at),
-    contentType,
-    revision: row.readDoubleLE(REVISION_AT),
-    version: row.readDoubleLE(VERSION_AT),
-    expiresMs: row.readDoubleLE(EXPIRES_AT),
-  };
-  if (row[0] === FORMAT) return record;
-  return row[0] === LEASED_FORMAT ? { ...record, lease: leaseOf(row) } : Object.assign(record, { stamp: stampOf(row) });
+  const value = row.subarray(at);
+  const revision = revisionOf(row);
+  const version = versionOf(row);
+  const expiresMs = expiresOf(row);
+  if (row[0] === FORMAT) return { value, contentType, revision, version, expiresMs };
+  if (row[0] === LEASED_FORMAT) return { value, contentType, revision, version, expiresMs, lease: leaseOf(row) };
+  return { value, contentType, revision, version, expiresMs, stamp: stampOf(row) };
 }
 
 /** Hashes the key and header, which includes the value's checksum, into `hash` (see digest.ts). */

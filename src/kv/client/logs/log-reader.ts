@@ -1,5 +1,5 @@
 /** Reads a log page by page. The server detects gaps and waits for entries, so a reader only passes on its cursor. */
-import { childController, sleep } from '../abort.ts';
+import { childController, ignore, sleep } from '../abort.ts';
 import { backoffMs } from '../calls/backoff.ts';
 import type { ClientContext } from '../context.ts';
 import { clusterReplaced, isTransient, LogTruncated, QuorateError } from '../errors.ts';
@@ -96,13 +96,18 @@ export async function* readEntries<T>(
   const reader = new LogReader(context, log, { ...options, signal: stop.signal });
   try {
     let page = await reader.next(options.after);
-    for (const { last } = page; ; page = await reader.next(page.cursor)) {
+    for (const { last } = page; ;) {
+      // The next page of a backlog is fetched while the caller handles this one.
+      const isBacklog = BigInt(page.entries.at(-1)?.position ?? page.last) < BigInt(follow ? page.last : last);
+      const next: Promise<LogPage> | null = isBacklog ? reader.next(page.cursor) : null;
+      next?.catch(ignore);
       for (const entry of page.entries) {
         stop.signal.throwIfAborted();
         yield decode(entry);
         if (!follow && entry.position === last) return;
       }
       if (!follow && page.entries.length === 0) return;
+      page = await (next ?? reader.next(page.cursor));
     }
   } catch (error) {
     // Without `follow`, a quiet end after `close()` would look like the end of the log.

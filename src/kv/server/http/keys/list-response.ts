@@ -12,7 +12,7 @@ import { encodeFingerprint } from './range-fingerprint.ts';
 
 const MAX_PAGE_BYTES = 4 * 1_048_576;
 /** The usual size of an item, apart from its key and value. */
-export const ITEM_BYTES = 160;
+const ITEM_BYTES = 160;
 /** Longer text is handled faster by native code. */
 const MAX_PLAIN_BYTES = 1_024;
 const PLAIN = new Uint8Array(256).map((_, byte) =>

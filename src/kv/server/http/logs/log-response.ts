@@ -2,19 +2,31 @@
 import { formatLogCursor } from '../../../api/data/log-keys.ts';
 import { ByteWriter } from '../../../api/format/byte-writer.ts';
 import type { LogConsumer, LogPage } from '../../../api/index.ts';
-import { ITEM_BYTES, writeRecord } from '../keys/list-response.ts';
+import { writeRecord } from '../keys/list-response.ts';
+
+const BEFORE_POSITION = Buffer.from('{"position":"');
+const BEFORE_CURSOR = Buffer.from('","cursor":"');
+/** The usual size of an entry, apart from its value. */
+const ENTRY_BYTES = 200;
 
 export function renderLogPage(
   { entries, cursor, first, last }: LogPage,
   consumers: readonly LogConsumer[] | null,
 ): Buffer {
-  const out = new ByteWriter(entries.reduce((sum, { value }) => sum + ITEM_BYTES + value.length, ITEM_BYTES));
+  const out = new ByteWriter(entries.reduce((sum, { value }) => sum + ENTRY_BYTES + value.length, ENTRY_BYTES));
   let position = cursor.position - BigInt(entries.length);
+  let [lastMs, timeMembers] = [-1, Buffer.alloc(0)];
   out.latin1('{"entries":[');
-  for (const [i, entry] of entries.entries()) {
-    const [digits, appendedMs] = [String(++position), entry.stamp?.appendedMs ?? 0];
-    out.latin1(`${i === 0 ? '' : ','}{"position":"${digits}","cursor":"${digits}-${appendedMs}",`);
-    writeRecord(out.latin1(`"appended_at":${appendedMs || null},`), entry, true).latin1('}');
+  for (const entry of entries) {
+    const appendedMs = entry.stamp?.appendedMs ?? 0;
+    // The entries of a busy log share their times.
+    if (appendedMs !== lastMs)
+      timeMembers = Buffer.from(`-${appendedMs}","appended_at":${appendedMs || null},`, 'latin1');
+    lastMs = appendedMs;
+    if (entry !== entries[0]) out.latin1(',');
+    const digits = String(++position);
+    out.raw(BEFORE_POSITION).latin1(digits).raw(BEFORE_CURSOR).latin1(digits).raw(timeMembers);
+    writeRecord(out, entry, true).latin1('}');
   }
   const rest = {
     first: first === null ? null : String(first),

@@ -48,7 +48,13 @@ function stampAfter(counter: KvRecord | null, { timeMs, earlier = 0 }: AppendCom
 
 /** Raises a log's counter. It loses any expiry or lease, with which it would vanish and positions would repeat. */
 export function storePosition(key: KeyAccess, old: KvRecord | null, position: bigint, last: LogStamp): void {
-  key.putStamped(Buffer.from(String(position)), old?.contentType ?? 'text/plain', 0, { ...last, isCounter: true });
+  const stamp = {
+    isCounter: true,
+    createdMs: last.createdMs,
+    previousMs: last.previousMs,
+    appendedMs: last.appendedMs,
+  };
+  key.putStamped(Buffer.from(String(position)), old?.contentType ?? 'text/plain', 0, stamp);
 }
 
 export const entryTaken = (position: bigint | string, cause: string): WriteResult => ({
@@ -79,8 +85,8 @@ export const append = defineWrite<AppendCommand>({
     if (payload.length < valueAt || logNameFault(key) !== null) throw new DecodeError('is not a valid append');
     const [earlier, later] = [payload.readUInt16LE(0) % HAS_TIME, payload.readUInt16LE(2)];
     const value = payload.subarray(valueAt);
-    const command = { kind: 'append', key, value, contentType, ttlMs, earlier, later, condition, idempotency } as const;
-    return hasTime ? Object.assign(command, { timeMs: wholeNumber(payload.readDoubleLE(TIME_AT), 'time') }) : command;
+    const timeMs = hasTime ? wholeNumber(payload.readDoubleLE(TIME_AT), 'time') : undefined;
+    return { kind: 'append', key, value, contentType, ttlMs, earlier, later, timeMs, condition, idempotency };
   },
   refuseLogChange: refuseAsCounter,
   derivedKeys: entryKeysOf,

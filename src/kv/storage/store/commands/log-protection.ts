@@ -34,7 +34,9 @@ function isCounter(handle: KeyHandle, key: Buffer): boolean {
   const { stamp } = handle;
   if (stamp !== undefined) return stamp.isCounter;
   if (handle.valueBytes > MAX_COUNTER_BYTES || key.length > MAX_LOG_BYTES) return false;
-  const last = lastPositionOf(handle.read()!.value);
+  const { value, expiresMs } = handle.read()!;
+  // An append gives no counter an expiry. This spares rate limiters the lookup.
+  const last = expiresMs === 0 ? lastPositionOf(value) : null;
   return last !== null && last > 0n && handle.revisionOf(entryKey(key, last)) === revision;
 }
 
