@@ -8,7 +8,7 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The number of pods. Added pods join the cluster and receive replicas. Pods are drained before they are deleted.
+# The number of pods. Added pods join the cluster and share its replicas. Pods are drained before they are deleted.
 replicaCount: 3
 # The ordinal of the first pod. Only for installations whose first pods were removed permanently. Never lower it.
 firstOrdinal: 0
@@ -17,7 +17,8 @@ firstOrdinal: 0
 bootstrap:
   # How many of the pods create the cluster. The others join it.
   members: 3
-  shards: 2
+  # Default: one for every three pods.
+  shards: null
   # Replicas per shard.
   replicas: 3
   # Replace a pod that returns with an empty volume.

@@ -92,6 +92,8 @@ export class Release {
       spec: { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '1Gi' } } },
     });
     await this.#run('helm', ['install', 'quorate', chart, imageFlag(image), '--values=-', '--wait', TIMEOUT], {
+      // The writer's transactions span shards, and each of five pods is to receive a replica.
+      bootstrap: { shards: 2 },
       backup: { enabled: true, claimName: 'backups', keySecret: 'backup-key' },
       // Five pods, the writer, the backup and a hook must fit on a host with two cores.
       resources: { requests: { cpu: '200m', memory: '512Mi' } },

@@ -38,7 +38,7 @@ data:
     bootstrap:
       nodes:
         {{- toYaml $seeds | nindent 8 }}
-      shards: {{ .Values.bootstrap.shards }}
+      shards: {{ .Values.bootstrap.shards | default (div .Values.replicaCount 3) }}
       replicas: {{ .Values.bootstrap.replicas }}
       auto_join: true
       auto_replace: {{ .Values.bootstrap.autoReplace }}

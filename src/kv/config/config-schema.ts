@@ -93,7 +93,7 @@ export const configSchema = z.strictObject({
   bootstrap: z
     .strictObject({
       nodes: z.record(nodeId, address),
-      shards: integer(1, MAX_CLUSTER_SHARDS).default(2),
+      shards: integer(1, MAX_CLUSTER_SHARDS).optional(),
       replicas: integer(1, MAX_CLUSTER_REPLICAS).optional(),
       auto_join: z.boolean().default(false),
       auto_replace: z.boolean().default(false),
@@ -290,6 +290,10 @@ export function checkCombinations(
     return `advertise.peer: must be an address that nodes can reach, not ${advertise.peer}`;
   return checkJoin(config) ?? checkBootstrap(config) ?? checkExposure(config, listen);
 }
+
+/** One replica per node is fastest: another Raft group on the same event loop only makes the batches smaller. */
+export const defaultShardsOf = (nodes: Readonly<Record<string, string>>): number =>
+  Math.max(1, Math.floor(Object.keys(nodes).length / DEFAULT_REPLICAS));
 
 /** The initial number of replicas per shard. */
 export const replicasOf = (bootstrap: {

@@ -28,7 +28,7 @@ export const SETTINGS: readonly Setting[] = [
   { path: 'advertise.peer', kind: 'text', describe: 'Address advertised to peers (default: listen.peer)' },
   { path: 'labels', kind: 'map', describe: 'Placement labels, e.g. zone=a,host=h1' },
   { path: 'bootstrap.nodes', kind: 'map', describe: 'Initial nodes of a new cluster, e.g. n1=host:port,n2=host:port' },
-  { path: 'bootstrap.shards', kind: 'integer', describe: 'Initial number of shards' },
+  { path: 'bootstrap.shards', kind: 'integer', describe: 'Initial shards (default: one for every three nodes)' },
   {
     path: 'bootstrap.replicas',
     kind: 'integer',

@@ -9,6 +9,7 @@ import {
   type CheckedConfig,
   checkCombinations,
   configSchema,
+  defaultShardsOf,
   describeIssue,
   type LogLevel,
   replicasOf,
@@ -211,8 +212,9 @@ function tlsFilesOf({ id, tls }: CheckedConfig): TlsFiles | null {
 function membershipOf(checked: CheckedConfig): Pick<NodeConfig, 'bootstrap' | 'join'> {
   const bootstrap = bootstrapOf(checked);
   if (bootstrap === undefined) return { bootstrap: null, join: checked.join };
-  const { nodes, shards, replicas = null, auto_join: autoJoin, auto_replace: autoReplace } = bootstrap;
+  const { nodes, replicas = null, auto_join: autoJoin, auto_replace: autoReplace } = bootstrap;
   if (autoJoin && !Object.hasOwn(nodes, checked.id)) return { bootstrap: null, join: Object.values(nodes) };
+  const shards = bootstrap.shards ?? defaultShardsOf(nodes);
   return { bootstrap: { nodes, shards, replicas, autoReplace, autoSplitBytes: checked.defaults.auto_split }, join: [] };
 }
 
@@ -262,7 +264,8 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
 /** Returns the effective configuration under the file's field names. */
 function effectiveValues(checked: CheckedConfig, config: NodeConfig): Fields {
   const { listen, advertise, tls } = config;
-  const bootstrap = { ...bootstrapOf(checked), ...(config.bootstrap && { replicas: replicasOf(config.bootstrap) }) };
+  const initial = config.bootstrap && { shards: config.bootstrap.shards, replicas: replicasOf(config.bootstrap) };
+  const bootstrap = { ...bootstrapOf(checked), ...initial };
   const { latencyMs, latencyPercent } = config.throttle;
   const throttle = { ...checked.throttle, latency_ms: latencyMs || undefined, latency_percent: latencyPercent };
   return { ...checked, listen, advertise, bootstrap, tls, throttle };

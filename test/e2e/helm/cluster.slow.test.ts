@@ -9,7 +9,12 @@ import { find, hasHelm, type Manifest, render } from './chart.ts';
 import { LocalPod } from './local-pod.ts';
 
 const WAIT_MS = 90_000;
-const VALUES = { config: { limits: { value_bytes: 2_097_152 } }, backup: { enabled: true, claimName: 'backups' } };
+/** With two shards, a fourth pod receives a replica. */
+const VALUES = {
+  bootstrap: { shards: 2 },
+  config: { limits: { value_bytes: 2_097_152 } },
+  backup: { enabled: true, claimName: 'backups' },
+};
 
 const dir = mkdtempSync(join(tmpdir(), 'quorate-helm-'));
 const pods = new Map<number, LocalPod>();

@@ -43,6 +43,15 @@ test('lets an upgrade go below the number of initial members', () => {
   expect(helm(['template', 'quorate', '--is-upgrade'], values)).toContain('pods: quorate-0 quorate-1 quorate-2\n');
 });
 
+test.each([
+  [{}, 1],
+  [{ replicaCount: 5 }, 1],
+  [{ replicaCount: 9 }, 3],
+  [{ bootstrap: { shards: 4 } }, 4],
+])('starts %j with %i shards', (values, shards) => {
+  expect(parse(find(render(values), 'ConfigMap').data['node.yaml']!).bootstrap.shards).toBe(shards);
+});
+
 test('serves the Redis protocol unless it is turned off', () => {
   const mentions = (values: object) => render(values).filter((each) => JSON.stringify(each).includes('7201'));
   expect(mentions({}).map(({ kind }) => kind)).toEqual(['ConfigMap', 'Service', 'Service', 'StatefulSet']);

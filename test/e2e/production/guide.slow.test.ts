@@ -73,7 +73,7 @@ it('the production guide ends in a healthy cluster and a restored backup', async
   const { nodes, shards }: ClusterView = JSON.parse(outputOf('status'));
   const hostOf = (id: string) => nodes.find((node) => node.id === id)!.peer.split(':')[0];
   expect(nodes).toHaveLength(6);
-  expect(shards.map(({ members }) => new Set(members.map(({ node }) => hostOf(node))).size)).toEqual(Array(6).fill(3));
+  expect(shards.map(({ members }) => new Set(members.map(({ node }) => hostOf(node))).size)).toEqual([3, 3]);
 });
 
 it('systemd accepts the units', ({ skip }) => {

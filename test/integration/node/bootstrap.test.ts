@@ -31,6 +31,24 @@ it.each([
   expect((replica.machine as ControllerStateMachine).map()).toBeNull();
 });
 
+// The default of `bootstrap.shards` differs between releases, so one configuration file can give both values.
+it('forms a cluster although the nodes differ in their shards, and keeps its shards at a restart', async () => {
+  const cluster = new SimCluster({ nodes: 3, shards: 2 });
+  for (const [i, id] of [...cluster.machines.keys()].entries()) {
+    cluster.bootstrap.shards = i + 1;
+    await cluster.start(id);
+  }
+  await cluster.untilHealthy();
+  const { shards } = cluster.controller().map()!;
+  expect(shards).toHaveLength(Number(cluster.leaderOf(CONTROLLER)!.slice(1)));
+  for (const id of cluster.machines.keys()) cluster.kill(id);
+  cluster.bootstrap.shards = 4;
+  for (const id of cluster.machines.keys()) await cluster.start(id);
+  await cluster.untilHealthy();
+  expect(cluster.controller().map()!.shards).toEqual(shards);
+  expect(cluster.errors).toEqual([]);
+});
+
 it('does not fetch the first map again after a restart', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 4 });
   const { shards } = cluster.controller().map()!;

@@ -189,14 +189,14 @@ describe('valid configuration', () => {
     expect(loaded).toMatchObject({
       ok: true,
       config: {
-        bootstrap: { nodes: { a: 'h1:1', b: '[::1]:2' }, shards: 2, replicas: null },
+        bootstrap: { nodes: { a: 'h1:1', b: '[::1]:2' }, shards: 1, replicas: null },
         cors: { origins: ['https://x.example'] },
       },
     });
   });
 });
 
-describe('bootstrap.replicas', () => {
+describe('the initial shards and replicas', () => {
   const withNodes = (count: number): string =>
     EXAMPLE.replace(/ {2}replicas: 3\n/, '').replace(
       /nodes: \{.*\}/,
@@ -209,7 +209,22 @@ describe('bootstrap.replicas', () => {
     return { given: loaded.config.bootstrap?.replicas, source, value };
   };
 
-  test('defaults to null and shows the initial count', () => {
+  test.each([
+    [2, 1],
+    [3, 1],
+    [5, 1],
+    [6, 2],
+    [9, 3],
+  ])('gives %i nodes %i shards by default', (nodes, shards) => {
+    expect(load(withNodes(nodes).replace(/ {2}shards: 2\n/, ''))).toMatchObject({
+      config: { bootstrap: { shards } },
+      provenance: expect.arrayContaining([
+        expect.objectContaining({ path: 'bootstrap.shards', source: 'default', value: shards }),
+      ]),
+    });
+  });
+
+  test('leaves the replicas open by default, and shows their initial count', () => {
     expect(shown(withNodes(2))).toEqual({ given: null, source: 'default', value: 2 });
     expect(shown(withNodes(5))).toEqual({ given: null, source: 'default', value: 3 });
   });
