@@ -1,4 +1,5 @@
 /** `npm run bench -- follow`: measures what a restore point reads and stores, and what `--follow` costs the writers. */
+
 import { execFile } from 'node:child_process';
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,6 +13,7 @@ import { alternate, rangeOf, ratioOf } from './support/compare.ts';
 import { type LoadOptions, runLoad } from './support/http-load.ts';
 import { figure, mib, print, times } from './support/output.ts';
 import { memoryOf, pidOf, whenIdle } from './support/process-usage.ts';
+import { warmUp } from './support/warm-up.ts';
 import { fill, randomKey, randomValue, scheduled, uniformLoad } from './support/workload.ts';
 
 const { keys, rounds, seconds } = readFlags(
@@ -66,6 +68,7 @@ try {
     print(`100 changes ${['read', 'store'][i]} ${bytes} bytes, 1/${Math.round(base[i]! / bytes)} of a full backup`);
   }
   const puts = uniformLoad(cluster, keys, 0);
+  await warmUp(async () => (await runLoad(puts, seconds * 1_000)).perSecond);
   const peak = await compare('PUT/s with and without --follow', puts, 'perSecond');
   await compare('p99 in ms at a tenth of that', scheduled(puts, peak / 10), 'p99Ms');
   print(`memory of the command: ${mib(memoryOf(follower.pid).residentBytes)}`);

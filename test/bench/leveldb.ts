@@ -1,4 +1,5 @@
 /** `npm run bench -- leveldb`: compares a cluster on the patched LevelDB with one on the published build. */
+
 import { readFileSync } from 'node:fs';
 import { readFlags, whole } from '../command-line.ts';
 import type { LocalCluster } from '../e2e/support/local-cluster.ts';
@@ -7,6 +8,7 @@ import { alternate, type Pair, rangeOf, ratioOf } from './support/compare.ts';
 import { runLoad } from './support/http-load.ts';
 import { figure, MACHINE, mib, print, times } from './support/output.ts';
 import { cpuTimeMs, memoryOf, pidOf, whenIdle } from './support/process-usage.ts';
+import { warmUp } from './support/warm-up.ts';
 import { fill, READ_SHARES, uniformLoad } from './support/workload.ts';
 
 const SETTLE_MS = 60_000;
@@ -48,10 +50,9 @@ async function compareBuilds(clusters: readonly LocalCluster[]): Promise<void> {
   for (const cluster of clusters) await fill(cluster, flags.keys);
   for (const [name, readShare] of Object.entries(READ_SHARES)) {
     console.log(`${name}, patched / published`);
-    const run = (rounds: number) => alternate(clusters, rounds, (cluster) => measure(cluster, readShare));
-    // The first round warms up.
-    await run(1);
-    const [patched, published] = await run(flags.rounds);
+    for (const cluster of clusters)
+      await warmUp(async () => (await measure(cluster, readShare))['requests per second']!);
+    const [patched, published] = await alternate(clusters, flags.rounds, (cluster) => measure(cluster, readShare));
     for (const label of Object.keys(patched![0]!)) {
       const ratio = ratioOf(patched!.map((round, i): Pair => [round[label]!, published![i]![label]!]));
       print(label, ratio.pair.map(figure).join(' / '), times(ratio.median), `(${rangeOf(ratio)})`);

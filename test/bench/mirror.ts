@@ -1,4 +1,5 @@
 /** `npm run bench -- mirror`: measures how fast a mirror copies and catches up, and what its cuts cost the source's writers. */
+
 import { execFile, spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -9,6 +10,7 @@ import { PROGRAM } from '../e2e/support/program.ts';
 import { alternate } from './support/compare.ts';
 import { runLoad } from './support/http-load.ts';
 import { figure, print } from './support/output.ts';
+import { warmUp } from './support/warm-up.ts';
 import { fill, scheduled, uniformLoad } from './support/workload.ts';
 
 const { keys, rounds, seconds, rate } = readFlags(
@@ -26,6 +28,7 @@ const destination = await LocalCluster.start({ nodes: 2 });
 const command = [PROGRAM, 'mirror', `--endpoints=${source.endpoints}`, `--to=${destination.endpoints}`];
 
 async function measureLatency(): Promise<void> {
+  await warmUp(async () => (await runLoad(uniformLoad(source, keys, 0), seconds * 1_000)).perSecond);
   // The prefix has no keys, because the destination's work would run on the cores of the source.
   const mirror = spawn(process.execPath, [...command, '--prefix=unused/'], { stdio: 'ignore' });
   const follower = startFollower(join(source.dir, 'backups'), source.environment);

@@ -54,7 +54,6 @@ const subject = await LocalCluster.start({ secure: !baseline });
 const control = await LocalCluster.start(baseline ? buildIn(baseline) : {});
 try {
   const [measured, reference] = [await meterFor(subject), await meterFor(control)];
-  for (const warmUp of [measured, reference, measured, reference]) await warmUp('PUT');
   for (const method of ['PUT', 'GET'] as const) {
     const name = `${method}/s, ${baseline ? 'against the baseline' : 'secure against open'}`;
     await compare(name, async () => [await measured(method), await reference(method)]);

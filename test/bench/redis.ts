@@ -4,6 +4,7 @@ import { type Resp, RespClient } from '../../src/kv/chaos/support/resp-client.ts
 import { readFlags, whole } from '../command-line.ts';
 import { withCluster } from './support/cluster.ts';
 import { figure, MACHINE, print, times } from './support/output.ts';
+import { warmUp } from './support/warm-up.ts';
 
 const flags = readFlags(
   {
@@ -60,19 +61,22 @@ await withCluster({ redis: true }, async ({ nodes }) => {
     check(await clients[0]!.call('sadd', key, ...Array.from({ length }, (_, i) => i)));
   const cases = Object.entries(CASES).map(([name, commands]) => ({ name, ...commands, count: 0 }));
   let sequence = 0;
-  for (let round = 0; round <= flags.rounds; round++) {
-    for (const each of cases) {
-      const endMs = performance.now() + 1_000 * flags.seconds;
-      const work = async (client: RespClient, i: number): Promise<void> => {
-        const command = (i > 0 && each.others) || each.measured;
-        while (performance.now() < endMs) {
-          check(await client.call(...command(sequence++)));
-          if (round > 0 && command === each.measured) each.count++;
-        }
-      };
-      await Promise.all(clients.map(work));
-    }
+  /** Returns how many of the measured commands were answered. */
+  async function round({ measured, others }: (typeof CASES)[string]): Promise<number> {
+    const endMs = performance.now() + 1_000 * flags.seconds;
+    let count = 0;
+    const work = async (client: RespClient, i: number): Promise<void> => {
+      const command = (i > 0 && others) || measured;
+      while (performance.now() < endMs) {
+        check(await client.call(...command(sequence++)));
+        if (command === measured) count++;
+      }
+    };
+    await Promise.all(clients.map(work));
+    return count;
   }
+  for (const each of cases) await warmUp(() => round(each));
+  for (let i = 0; i < flags.rounds; i++) for (const each of cases) each.count += await round(each);
   for (const [i, { name, count }] of cases.entries())
     print(
       name,

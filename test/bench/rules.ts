@@ -2,6 +2,7 @@
  * `npm run bench -- rules`: measures logs and bounded counters beside their nearest equivalents in etcd, and the
  * comparison of a range beside a plain transaction. Exits with 1 if a call to Quorate fails.
  */
+
 import { QuorateClient } from '../../src/kv/client/index.ts';
 import { readFlags, someOf, valued, whole } from '../command-line.ts';
 import { checkEtcd } from './comparison/etcd.ts';
@@ -11,6 +12,7 @@ import { waitFor, withCluster } from './support/cluster.ts';
 import { alternate, medianBy, rangeOf, ratioOf } from './support/compare.ts';
 import { Latencies, type LoadResult } from './support/http-load.ts';
 import { figure, MACHINE, print, times } from './support/output.ts';
+import { warmUp } from './support/warm-up.ts';
 import { CLIENTS, randomValue } from './support/workload.ts';
 
 const SHARDS = 3;
@@ -24,7 +26,7 @@ const flags = readFlags(
   {
     script: 'bench rules',
     about: `Measure logs, quotas and range comparisons with ${CLIENTS} clients on ${SHARDS} shards.`,
-    examples: { '--etcd .tmp/etcd': 'all parts beside etcd, in about three minutes' },
+    examples: { '--etcd .tmp/etcd': 'all parts beside etcd, in about six minutes' },
   },
   {
     etcd: valued('the etcd 3.7 program to compare with', checkEtcd),
@@ -102,6 +104,7 @@ const putTwo = (client: QuorateClient, folder: string) =>
 /** Prints each side's round with the median rate, and the ratio of the first side to the second. */
 async function report(title: string, sides: readonly Side[]): Promise<void> {
   console.log(`\n${title}`);
+  for (const side of sides) await warmUp(async () => (await side.measure()).perSecond);
   const results = await alternate(sides, flags.rounds, (side) => side.measure());
   for (const [i, { name }] of sides.entries()) {
     const { perSecond, p50Ms, p99Ms, maxMs, lagP99Ms } = medianBy(results[i]!, (round) => round.perSecond);
@@ -123,8 +126,6 @@ async function run(endpoints: readonly string[], etcd: System | undefined): Prom
     const job = { workload, durationMs, library: !flags.separate, clients: CLIENTS };
     return etcd === undefined ? [] : [{ name: `etcd, ${name}`, measure: () => etcd.run(job) }];
   };
-  // The first seconds of a process are slow, until its code has been optimized.
-  await load(endpoints, (client) => putTwo(client, `{warm-up${created++}}`));
   if (flags.parts.includes('log')) {
     await report('One log with one reader', [
       { name: 'Quorate, append', measure: () => appendAndFollow(endpoints) },

@@ -15,7 +15,7 @@ export const SUBCOMMANDS: Readonly<Record<string, Subcommand>> = {
   'scale-out': {
     module: 'scale-out/main',
     about: 'throughput by the number of nodes, under CPU quotas',
-    tiny: '--nodes 3,4 --quota 0.4 --seconds 1 --rounds 1 --warmup 1',
+    tiny: '--nodes 3,4 --quota 0.4 --seconds 1 --rounds 1',
   },
   features: { module: 'features', about: 'batches, transactions, watches and the client', tiny: '--seconds 1' },
   rules: { module: 'rules', about: 'logs, quotas and comparisons of ranges', tiny: '--seconds 1 --rounds 1' },

@@ -8,6 +8,7 @@ import { type LoadResult, WARMUP_MS } from '../support/http-load.ts';
 import { figure, printLoad } from '../support/output.ts';
 import { counting, cpuTimeMs, ioOf, memoryOf, wakeupsOf, whenIdle } from '../support/process-usage.ts';
 import { IS_TINY } from '../support/tiny.ts';
+import { warmUp } from '../support/warm-up.ts';
 import { CLIENTS } from '../support/workload.ts';
 import { measureRecovery } from './recovery.ts';
 import type { Row } from './report.ts';
@@ -94,25 +95,32 @@ async function sample(system: System, job: Job, label: string): Promise<Sample> 
   };
 }
 
-const warmed = new WeakSet<System>();
+/** Runs the job until the system's rate is level. Returns the number of errors. */
+async function warmUpWith(system: System, job: Job): Promise<number> {
+  let errors = 0;
+  await warmUp(async () => {
+    const result = await system.run(job);
+    printLoad(`${job.workload}, ${system.name}, warm-up`, result);
+    errors += result.errors;
+    return result.perSecond;
+  });
+  await whenIdle(system.pids, Math.min(IDLE_WAIT_MS, job.durationMs));
+  return errors;
+}
 
 /**
- * Warms the systems up, at first for long enough that JIT compilers and heaps settle, and then alternates them.
+ * Warms the systems up, and then alternates them.
  * @param stretch multiplies the length of the measured rounds
  */
 async function measure(systems: readonly System[], job: Job, stretch = 1): Promise<Series[]> {
-  const warmups = await alternate(systems, 1, (system) => {
-    const durationMs = job.durationMs * (IS_TINY || warmed.has(system) ? 1 : 4);
-    warmed.add(system);
-    return sample(system, { ...job, durationMs }, `${job.workload}, ${system.name}, warm-up`);
-  });
+  const warmUpErrors = (await alternate(systems, 1, (system) => warmUpWith(system, job))).flat();
   const measured = { ...job, durationMs: stretch * job.durationMs };
   const results = await alternate(systems, ROUNDS, (system) =>
     sample(system, measured, `${job.workload}, ${system.name}`),
   );
   return results.map((samples, i) => ({
     samples,
-    errors: [...warmups[i]!, ...samples].reduce((sum, { errors }) => sum + errors, 0),
+    errors: samples.reduce((sum, { errors }) => sum + errors, warmUpErrors[i]!),
   }));
 }
 
@@ -160,9 +168,7 @@ export const PARTS = {
     withSystems(contenders, keys.small, async (systems) => {
       const section = 'light';
       // A light load would take minutes to get its code compiled.
-      await alternate(systems, 1, (system) =>
-        sample(system, { workload: 'put', durationMs: 4 * durationMs, clients: 8 }, `put, ${system.name}, warm-up`),
-      );
+      await alternate(systems, 1, (system) => warmUpWith(system, { workload: 'put', durationMs, clients: 8 }));
       const sequential = await measure(systems, { workload: 'put', durationMs, clients: 1 });
       report(rowOf('PUT, one client', sequential));
       report({

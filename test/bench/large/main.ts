@@ -2,6 +2,7 @@
  * `npm run bench -- large`: measures the operations whose cost grows with the data, on another build, this build and
  * etcd in turn. Each loads its keys once. Needs Go. Exits with 1 if a request or a part fails.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readFlags, someOf, valued, whole } from '../../command-line.ts';
 import { checkEtcd } from '../comparison/etcd.ts';
@@ -12,6 +13,7 @@ import { fileBytes } from '../support/cluster.ts';
 import { runLoad, withLoad } from '../support/http-load.ts';
 import { figure, MACHINE, mib, print, printLoad, seconds, stopwatch, times } from '../support/output.ts';
 import { ioOf, whenIdle } from '../support/process-usage.ts';
+import { warmUp } from '../support/warm-up.ts';
 import { scheduled, uniformLoad } from '../support/workload.ts';
 import { etcdStore, NODE, quorateStore, type Store, type StoreLauncher } from './stores.ts';
 
@@ -54,8 +56,7 @@ async function timeStart(label: string, { node, pids }: Store, counter: 'read' |
 
 const PARTS = {
   async put(_, run) {
-    // On two shared cores, V8 is still compiling the path of single requests after 15 s.
-    printLoad('PUT, warm-up', await run({ workload: 'put', durationMs: 2 * durationMs }));
+    await warmUp(async () => (await run({ workload: 'put', durationMs })).perSecond);
     const result = await run({ workload: 'put', durationMs });
     printLoad('PUT', result);
     return { 'PUT rate': result.perSecond };

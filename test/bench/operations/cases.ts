@@ -28,6 +28,8 @@ export interface Case {
   readonly etcd?: 'put' | 'count' | 'list' | 'list-keys' | 'hash' | 'delete' | 'leases';
   /** How often the case runs on so many keys, so that it lasts long enough to be measured. Default: once. */
   repeats?(count: number): number;
+  /** The case is a stream of requests, so it is measured after a warm-up. The others are rare, and find their code cold. */
+  readonly isSteady?: true;
   input?(keys: Keys): string;
   setUp?(tools: Tools, keys: Keys): Promise<unknown>;
   run(tools: Tools, keys: Keys): Promise<unknown>;
@@ -176,7 +178,7 @@ export const GROUPS = {
     prefix: 'leased/',
     valueBytes: 100,
     share: 1 / 40,
-    cases: [{ name: 'grant a lease, put with it, renew', etcd: 'leases', run: useLeases }],
+    cases: [{ name: 'grant a lease, put with it, renew', etcd: 'leases', isSteady: true, run: useLeases }],
   },
   counts: { prefix: 'counted/', valueBytes: 100, share: 1, cases: AMONG_OTHERS },
 } as const satisfies Record<string, Group>;

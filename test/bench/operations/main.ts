@@ -1,10 +1,12 @@
 /** `npm run bench -- operations`: measures what operations on many keys cost, beside etcd or another build. */
+
 import { readFlags, someOf, valued, whole } from '../../command-line.ts';
 import { checkEtcd } from '../comparison/etcd.ts';
 import { buildGenerator } from '../comparison/systems.ts';
 import { CHECKOUT } from '../support/client-load.ts';
 import { figure, MACHINE, print, times } from '../support/output.ts';
 import { counting, cpuTimeMs, whenIdle } from '../support/process-usage.ts';
+import { warmUp } from '../support/warm-up.ts';
 import { type Case, GROUPS, type Group, type Keys } from './cases.ts';
 import { etcdSide, quorateSide, type Side, type SideLauncher } from './sides.ts';
 
@@ -17,7 +19,7 @@ const flags = readFlags(
   {
     script: 'bench operations',
     about: "Measure the servers' CPU time and the duration of bulk operations, at two sizes.",
-    examples: { '--etcd .tmp/etcd': 'all groups beside etcd, in about three minutes' },
+    examples: { '--etcd .tmp/etcd': 'all groups beside etcd, in about five minutes' },
   },
   {
     etcd: valued('the etcd 3.7 program to compare with', checkEtcd),
@@ -42,6 +44,7 @@ async function report(sides: readonly Side[], test: Case, keys: Keys): Promise<v
   const cells: string[] = [];
   let ownCpuMs: number | undefined;
   for (const side of sides) {
+    if (test.isSteady) await warmUp(async () => (await measure(side, test, keys))?.cpuMs ?? 0);
     const cost = await measure(side, test, keys);
     if (cost === null) continue;
     const ratio = ownCpuMs === undefined ? '' : ` (${times(ownCpuMs / cost.cpuMs)})`;

@@ -12,6 +12,7 @@ import { buildIn, withCluster } from '../support/cluster.ts';
 import { type Load, runLoad, WARMUP_MS, withLoad } from '../support/http-load.ts';
 import { figure, MACHINE, print, printLoad, seconds, stopwatch, times } from '../support/output.ts';
 import { IS_TINY } from '../support/tiny.ts';
+import { warmUp } from '../support/warm-up.ts';
 import { fill, scheduled, uniformLoad } from '../support/workload.ts';
 import { addNodes, reshard, type Subject } from './changes.ts';
 import { chart } from './chart.ts';
@@ -80,8 +81,8 @@ function withClients<T>(setup: Setup, share: number, work: (subject: Subject, lo
   return withFilledCluster(setup, async (subject) => {
     const { cluster } = subject;
     const requests = uniformLoad(cluster, setup.keys);
-    // This also warms the nodes up, so it runs even if the rate is given.
-    const peak = await runLoad(requests, restMs / 8, restMs / 8);
+    await warmUp(async () => (await runLoad(requests, restMs / 8)).perSecond);
+    const peak = await runLoad(requests, restMs / 8);
     printLoad('peak', peak);
     const rate = flags.rate ?? rates.get(share) ?? Math.max(1, Math.round(share * peak.perSecond));
     rates.set(share, rate);

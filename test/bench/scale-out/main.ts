@@ -45,7 +45,6 @@ const flags = readFlags(
     quota: { ...share("each node's fraction of a core, from 0.1; leave time for the clients"), default: '0.14' },
     seconds: { ...whole('duration of a round'), default: '3' },
     rounds: { ...whole('number of rounds'), default: '5' },
-    warmup: { ...whole('seconds of warm-up per node and part; reads take a quarter'), default: '6' },
     build: valued('a built checkout to measure instead of this one; leaves the documents alone', String),
   },
 );
@@ -73,9 +72,7 @@ const results = await withSystems(
   async (systems): Promise<Results> => {
     const workloads = [];
     for (const part of flags.parts) {
-      // Reads are several times as fast, so their code is compiled sooner.
-      const warmupMsPerNode = flags.warmup * (part === 'get' ? 250 : 1000);
-      workloads.push({ name: WORKLOADS[part], rounds: await measure(systems, part, warmupMsPerNode, setup) });
+      workloads.push({ name: WORKLOADS[part], rounds: await measure(systems, part, setup) });
     }
     // Compactions continue after the load.
     await sleep(setup.durationMs);

@@ -1,9 +1,11 @@
 /** Measures clusters whose nodes all have the same CPU quota. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Job, System } from '../comparison/systems.ts';
 import { alternate } from '../support/compare.ts';
 import { figure, printLoad } from '../support/output.ts';
 import { cpuShares } from '../support/process-usage.ts';
+import { warmUp } from '../support/warm-up.ts';
 import { CLIENTS } from '../support/workload.ts';
 import type { CpuQuotas } from './cpu-quota.ts';
 
@@ -55,12 +57,7 @@ async function measureRound(system: System, workload: Job['workload'], setup: Se
 }
 
 /** Returns the rounds of each system. Makes the process exit with 1 if a request fails. */
-export async function measure(
-  systems: readonly System[],
-  workload: Job['workload'],
-  warmupMsPerNode: number,
-  setup: Setup,
-): Promise<Round[][]> {
+export async function measure(systems: readonly System[], workload: Job['workload'], setup: Setup): Promise<Round[][]> {
   for (const system of systems) {
     // The warm-up has no quota, under which V8 would take minutes to compile the code. A short round comes first, because
     // a quota makes requests queue in new places. V8 would discard the compiled code when that first happens.
@@ -68,12 +65,12 @@ export async function measure(
     await measureRound({ ...system, name: `${name}, warm-up` }, workload, { ...setup, durationMs: 2 * SETTLE_MS });
     // etcd is compiled ahead of time.
     if (name === 'etcd') continue;
-    const job = {
-      workload,
-      durationMs: warmupMsPerNode * pids.length,
-      clients: clientsPerNode(workload) * pids.length,
-    };
-    printLoad(`${workload}, ${name}, warm-up`, await run(job));
+    const job = { workload, durationMs: setup.durationMs, clients: clientsPerNode(workload) * pids.length };
+    await warmUp(async () => {
+      const result = await run(job);
+      printLoad(`${workload}, ${name}, warm-up`, result);
+      return result.perSecond;
+    });
   }
   return alternate(systems, setup.rounds, (system) => measureRound(system, workload, setup));
 }

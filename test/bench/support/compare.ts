@@ -2,6 +2,7 @@
 
 import { figure, print, times } from './output.ts';
 import { IS_TINY } from './tiny.ts';
+import { warmUp } from './warm-up.ts';
 
 /** A measurement and its reference from the same round. */
 export type Pair = readonly [value: number, reference: number];
@@ -43,9 +44,9 @@ export async function alternate<S, T>(
   return results;
 }
 
-/** Prints the round with the median ratio, after one round of warm-up. */
+/** Prints the round with the median ratio, after a warm-up. */
 export async function compare(name: string, measure: () => Promise<Pair>): Promise<void> {
-  await measure();
+  await warmUp(measure);
   const rounds: Pair[] = [];
   while (rounds.length < ROUNDS) rounds.push(await measure());
   const ratio = ratioOf(rounds);
