@@ -1,5 +1,6 @@
 /** The public client. Adds updates, transactions, logs, watches, leases and locks to the methods for keys and administration. */
 import {
+  BYTES,
   CALL_OPTIONS,
   checkedKey,
   checkedLeaseId,
@@ -38,6 +39,8 @@ import type {
   UpdateOptions,
   UpdateResult,
 } from './types.ts';
+
+const LEASE_OPTIONS = { ...TTL_OPTIONS, ...CALL_OPTIONS, near: BYTES };
 
 /**
  * A client for a Quorate cluster. Routes requests to shard leaders and retries them when that is safe.
@@ -208,7 +211,7 @@ export class QuorateClient extends KeyClient {
    * @example await using lease = await client.lease({ ttl: '10s' }); await client.put('up/api-1', address, { lease });
    */
   async lease(options: LeaseOptions = {}): Promise<Lease> {
-    checkOptions(options, { ...TTL_OPTIONS, ...CALL_OPTIONS });
+    checkOptions(options, LEASE_OPTIONS);
     return keepLease(this.#context, () => this.grantLease(options), options);
   }
 
@@ -226,8 +229,9 @@ export class QuorateClient extends KeyClient {
    * @example const { id } = await client.grantLease({ ttl: '1h' });
    */
   async grantLease(options: LeaseOptions = {}): Promise<LeaseGrant> {
-    checkOptions(options, { ...TTL_OPTIONS, ...CALL_OPTIONS });
-    return this.#leases.grant(checkedTtlMs('lease', options), options);
+    checkOptions(options, LEASE_OPTIONS);
+    const near = options.near === undefined ? undefined : checkedKey(options.near, 'near');
+    return this.#leases.grant(checkedTtlMs('lease', options), options, near);
   }
 
   /**

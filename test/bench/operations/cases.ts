@@ -87,12 +87,14 @@ const deletePrefix: Case = {
   run: async ({ client }, { prefix, count }) => strictEqual(await client.deletePrefix(prefix), count),
 };
 
-const useLeases: Case['run'] = ({ client }, keys) =>
-  forEachLimited(namesOf(keys), CLIENTS, async (key) => {
-    const lease = await client.grantLease({ ttl: '1h' });
-    await client.put(key, randomValue(), { lease: lease.id });
-    await client.renewLease(lease.id);
-  });
+const useLeases =
+  (isNear: boolean): Case['run'] =>
+  ({ client }, keys) =>
+    forEachLimited(namesOf(keys), CLIENTS, async (key) => {
+      const lease = await client.grantLease({ ttl: '1h', ...(isNear && { near: key }) });
+      await client.put(key, randomValue(), { lease: lease.id });
+      await client.renewLease(lease.id);
+    });
 
 const KEYS: readonly Case[] = [
   put,
@@ -178,7 +180,10 @@ export const GROUPS = {
     prefix: 'leased/',
     valueBytes: 100,
     share: 1 / 40,
-    cases: [{ name: 'grant a lease, put with it, renew', etcd: 'leases', isSteady: true, run: useLeases }],
+    cases: [
+      { name: 'grant a lease, put with it, renew', etcd: 'leases', isSteady: true, run: useLeases(false) },
+      { name: 'the same, near the key', etcd: 'leases', isSteady: true, run: useLeases(true) },
+    ],
   },
   counts: { prefix: 'counted/', valueBytes: 100, share: 1, cases: AMONG_OTHERS },
 } as const satisfies Record<string, Group>;

@@ -31,6 +31,34 @@ test('keeps the keys of calls, batches and transactions alive unchanged, until i
       await expect(call()).rejects.toMatchObject({ code: 'lease_not_found' });
   }));
 
+test.each([
+  ['grantLease', 'a'],
+  ['grantLease', 'b'],
+  ['lease', Buffer.of(0xff, 0x26)],
+] as const)('%s near %o makes the grant, a put and a renewal one log entry each', (method, near) =>
+  simulate(async ({ client, cluster }) => {
+    const entries = (): number =>
+      [1, 2].reduce((sum, id) => sum + cluster.replica(cluster.leaderOf(id)!, id).lastIndex, 0);
+    // The shards of a new cluster first log their slots and their feature level.
+    await client.listPage();
+    const before = entries();
+    // Without `near`, every other lease would be on the key's shard by chance.
+    for (let i = 0; i < 8; i++) {
+      const lease = await client[method]({ near });
+      await client.put(near, '', { lease });
+      await client.renewLease(lease);
+    }
+    expect(entries() - before).toBe(8 * 3);
+  }),
+);
+
+test('rejects a `near` that is not a key', () =>
+  simulate(async ({ client, tap }) => {
+    await expect(client.grantLease({ near: 1 as never })).rejects.toThrow(TypeError);
+    for (const near of ['', 'k'.repeat(1_025)]) await expect(client.lease({ near })).rejects.toThrow('near');
+    expect(tap.sent).toEqual([]);
+  }));
+
 test('an update keeps the lease of a key, or replaces it', () =>
   simulate(async ({ client }) => {
     const [first, second] = [await client.grantLease(), await client.grantLease()];

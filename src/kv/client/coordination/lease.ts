@@ -1,7 +1,7 @@
 /** Renews a lease in the background, and signals when it is lost or may be. */
 import { MIN_LEASE_TTL_MS } from '../../api/limits/cluster-limits.ts';
 import { ignore, onAbort, sleep } from '../abort.ts';
-import { type TtlOptions, ttlMsOf } from '../arguments.ts';
+import { type KeyInput, type TtlOptions, ttlMsOf } from '../arguments.ts';
 import { backoffMs } from '../calls/backoff.ts';
 import { MAX_TIMEOUT_MS } from '../calls/retrying-caller.ts';
 import type { ClientContext } from '../context.ts';
@@ -11,7 +11,10 @@ import type { CallOptions } from '../types.ts';
 import { LeaseCalls, type LeaseGrant } from './lease-calls.ts';
 
 /** The TTL is how long the lease outlives a holder that has crashed: 1 s to 24 days. Default 15 s. */
-export interface LeaseOptions extends TtlOptions, CallOptions {}
+export interface LeaseOptions extends TtlOptions, CallOptions {
+  /** A key in whose shard to store the lease. A put with the lease then takes one commit, for any key of that shard. */
+  readonly near?: KeyInput | undefined;
+}
 
 /** A lease that renews itself, and keeps the process alive, until it is revoked or lost. */
 export interface Lease extends LeaseGrant, AsyncDisposable {
