@@ -81,6 +81,48 @@ test('trims only up to the slowest consumer, unless it is forced', () =>
     expect([await sumOf(client), await log.trim(99)]).toEqual([total(4) + 4 + 5 + 6, 3]);
   }));
 
+test('does not report the entries as lost that were trimmed after another instance had processed them', () =>
+  simulate(async ({ client, other, tap, sleep }) => {
+    const isLogRead = ({ url }: { url: string }) => url.includes('/v1/logs/');
+    /** Lets the other instance get ahead just before this one reads the log. */
+    async function overtake() {
+      await fill(other, 2);
+      await other.log(LOG).consume('sum', add, ONCE);
+      await other.log(LOG).trim(99);
+    }
+    // Neither instance has a stored position yet.
+    tap.intercept = (request, forward) => {
+      if (!isLogRead(request)) return forward();
+      tap.intercept = null;
+      return overtake().then(forward);
+    };
+    await client.log(LOG).consume('sum', add, ONCE);
+
+    // The stored position is unavailable just when it would explain the gap.
+    function overtakeBeforeOutage(failures: number) {
+      tap.intercept = (request, forward) => {
+        if (!isLogRead(request)) return forward();
+        tap.intercept = (next, pass) => {
+          if (isLogRead(next) && failures-- === 1) tap.intercept = null;
+          return isLogRead(next) ? pass() : Promise.reject(new Error('reset'));
+        };
+        return overtake().then(forward);
+      };
+    }
+    const options = { timeoutMs: 1_000 };
+    overtakeBeforeOutage(0);
+    await expect(client.log(LOG).consume('sum', add, { ...ONCE, ...options })).rejects.toMatchObject({
+      code: 'unavailable',
+    });
+    overtakeBeforeOutage(1);
+    const following = client.log(LOG).consume('sum', () => Promise.reject(new Error('next entry')), options);
+    const ending = expect(following).rejects.toThrow('next entry');
+    await sleep(3_000);
+    await fill(other, 1);
+    await ending;
+    expect(await sumOf(other)).toBe(3 * total(2));
+  }));
+
 test('registers before its first entry, fails once it is deleted, and ends when the client is closed', () =>
   simulate(async ({ client, other, sleep }) => {
     await fill(client, 2);

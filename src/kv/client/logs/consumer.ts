@@ -72,7 +72,7 @@ export class Consumer {
       closed.throwIfAborted();
       const reader = new LogReader(this.#context, this.#log, this.#options);
       const stored = await this.#client.get(this.#key, this.#call);
-      let cursor = stored === null ? await this.#register(await reader.next(after)) : this.#cursorOf(stored);
+      let cursor = stored === null ? await this.#start(reader, after) : this.#cursorOf(stored);
       for (let last: bigint | undefined; follow || last === undefined || positionOf(cursor) < last;) {
         try {
           const page = await reader.next(cursor);
@@ -89,6 +89,14 @@ export class Consumer {
     }
   }
 
+  /** Resolves to the first cursor of a consumer that had no stored position. */
+  #start(reader: LogReader, after: string): Promise<string> {
+    return reader.next(after).then(
+      (page) => this.#register(page),
+      (error: unknown) => this.#recover(error, null),
+    );
+  }
+
   /** Stores the place where the first page begins, so that no trim passes it. Resolves to the stored cursor. */
   #register({ entries: [first], cursor }: LogPage): Promise<string> {
     const start = first === undefined ? cursor : String(BigInt(first.position) - 1n);
@@ -100,9 +108,17 @@ export class Consumer {
   }
 
   /** Another instance may have moved on, so that the entries after this one's cursor were rightly trimmed. */
-  async #recover(error: unknown, cursor: string): Promise<string> {
+  async #recover(error: unknown, cursor: string | null): Promise<string> {
     if (!hasCode(error, 'log_truncated') && !hasCode(error, 'log_rewound')) throw error;
-    const stored = await this.#client.get(this.#key, this.#call).catch(() => null);
+    let stored: { readonly value: Buffer } | null;
+    try {
+      stored = await this.#client.get(this.#key, this.#call);
+    } catch (failure) {
+      // Only the stored cursor shows whether entries are lost. A follower reads again, which leads back here.
+      if (cursor === null || !this.#options.follow || !isTransient(failure)) throw failure;
+      await sleep(this.#context.clock, backoffMs(0, this.#context.random), this.#stop.signal);
+      return cursor;
+    }
     if (stored === null || this.#cursorOf(stored) === cursor) throw error;
     return this.#cursorOf(stored);
   }
