@@ -46,7 +46,7 @@ async function killAfterSplit(cluster: LocalCluster, out: string): Promise<void>
   await until('the split', 120_000, async () => (await cluster.connect().admin.planStatus())?.state === 'done');
 }
 
-it("changes nothing by default, and runs the operator's commands", async () => {
+it("leaves only the counters of its logs by default, and runs the operator's commands", async () => {
   const [cluster, out] = [await clusterWithData(), temporaryDirectory()];
   const before = await stateOf(cluster);
   const quiet = await chaos([...argsOf(cluster, out), '--time=3s']);
@@ -67,7 +67,10 @@ it("changes nothing by default, and runs the operator's commands", async () => {
   const mistyped = await chaos([...argsOf(cluster, out), '--time=1m', '--fault=no-such-command', '--heal=echo healed']);
   expect(mistyped.code, mistyped.stdout).toBe(EXIT.crash);
   expect(readFileSync(join(out, 'commands.log'), 'utf8')).toMatch(/not found.*^healed$/ms);
-  expect(await stateOf(cluster)).toEqual(before);
+  const { keys, shards } = await stateOf(cluster);
+  const isCounter = (line: string): boolean => /^chaos\/[^/]+\/logs\/log-[abc]\{[^}]+\} \d+ \d+$/.test(line);
+  expect({ keys: keys.filter((line) => !isCounter(line)), shards }).toEqual(before);
+  expect(keys.some(isCounter)).toBe(true);
   expect(await cluster.connect().admin.planStatus()).toBeNull();
 });
 

@@ -73,12 +73,21 @@ async function returnLeaders(client: QuorateClient, log: UndoLog): Promise<void>
   log.update({ leaders: {} });
 }
 
-/** Like `deletePrefix`, but also breaks the locks that the run has left, by revoking their leases. */
+/**
+ * Like `deletePrefix`, but also breaks the locks that the run has left, by revoking their leases. The counters of logs
+ * remain, because nothing deletes them.
+ */
 async function deleteWithLocks(client: QuorateClient, prefix: string): Promise<number> {
+  let deleted = 0;
   for (let round = 0; ; round++) {
+    const earlier = deleted;
+    const onProgress = (count: number): void => {
+      deleted = earlier + count;
+    };
     try {
-      return await client.deletePrefix(prefix);
+      return earlier + (await client.deletePrefix(prefix, { onProgress }));
     } catch (error) {
+      if (hasCode(error, 'log_protected')) return deleted;
       if (!hasCode(error, 'lock_held') || round === MAX_HANDOVERS) throw error;
     }
     for await (const { lease } of client.list({ prefix, atomic: false })) if (lease) await client.revokeLease(lease);
