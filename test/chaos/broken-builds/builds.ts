@@ -218,4 +218,20 @@ export const BROKEN_BUILDS: readonly BrokenBuild[] = [
     edits: ['aborted-append-uses-position'],
     nemeses: 'none',
   },
+  {
+    name: 'emptied-log-reuses-position',
+    description: 'An append to a log whose last entry was deleted gets the position of that entry.',
+    edits: [
+      {
+        file: 'src/kv/storage/store/commands/append.ts',
+        find: 'const position = positionAfter(counter, command); if (position === null) return',
+        replace: `let position = positionAfter(counter, command);
+        const isAlone = !command.earlier && !command.later;
+        if (isAlone && position > 1n && log.shareRevision && log.open(entryKey(command.key, position - 1n)).revision === null)
+          position--;
+        if (position === null) return`,
+      },
+    ],
+    nemeses: 'none',
+  },
 ];

@@ -1,21 +1,25 @@
-/** Bursts of appends to a few logs, alone and in transactions of which many abort, with a reader that resumes and trims. */
+/**
+ * Bursts of appends to a few logs, alone and in transactions of which many abort. Meanwhile, clients read, consume, trim
+ * and delete the logs, and try to overwrite them.
+ */
 
 import type { SeededRandom } from '../../../../seeded-random.ts';
 import { LEVEL_5 } from '../../../../shardctrl/index.ts';
-import { entryKey } from '../../../api/data/log-keys.ts';
 import type { QuorateClient } from '../../../client/index.ts';
 import { type Call, type CheckEnvironment, type Checker, call, type Environment, required } from '../calls.ts';
 import type { Workload, WorkloadRun } from '../workload.ts';
+import { deleteUnread, overwrite, trim } from './changes.ts';
 import {
   type Appended,
   type Branch,
-  type Entries,
   entryValue,
   type FinalState,
   type Input,
   LogsChecker,
   type Request,
 } from './history.ts';
+import { CONSUMED, DELETED, LOGS, LogSet } from './log-set.ts';
+import { Readers } from './readers.ts';
 
 type Document = Parameters<QuorateClient['rawTxn']>[0];
 type Operations = NonNullable<Document['success']>;
@@ -28,8 +32,6 @@ interface Plan {
   send(client: QuorateClient, options: Options): Promise<Appended>;
 }
 
-/** `a` and `b` share a hash tag, so that one branch can append to both. */
-const LOGS = ['a', 'b', 'c'];
 /** Pads a value, which is too large for a shared commit then. */
 const PADDING = ' '.repeat(300_000);
 /** Short enough to end while a request waits for a lock or a commit. */
@@ -40,17 +42,13 @@ const PAUSE_MS = 300;
 /** @param movingTag a hash tag, with its braces, whose slot is often moved */
 export function logs(env: Environment, movingTag: string): WorkloadRun {
   const { prefix } = env;
-  const keyOf = (log: string): string => `${prefix}log-${log}${log === 'c' ? `{${prefix}c}` : movingTag}`;
-  const receipts = `${prefix}receipts/`;
+  const set = new LogSet(env, movingTag);
+  const readers = new Readers(set);
+  const { lastSeen, receipts } = set;
+  const keyOf = (log: string): string => set.keyOf(log);
   /** A key that holds no number, so that an increment fails. */
   const textKey = (place: string): string => `${prefix}text${place}`;
   const clients = new Set<QuorateClient>();
-  /** The highest position that a response has shown. */
-  const lastSeen = new Map(LOGS.map((log) => [log, 0]));
-  /** The position up to which a log has been read. */
-  const lastRead = new Map(lastSeen);
-  /** The logs that are being read or trimmed. One consumer does both, so that it never finds its entries trimmed. */
-  const consumed = new Set<string>();
   let hasTexts = false;
   let requests = 0;
 
@@ -86,7 +84,7 @@ export function logs(env: Environment, movingTag: string): WorkloadRun {
       ...(kind === 'refused' && { refusal: 'not_a_number' }),
     };
     // Without the log's tag, a key is mostly on another shard.
-    const place = random.chance(0.25) ? keyOf(log).slice(keyOf(log).indexOf('{')) : '';
+    const place = random.chance(0.25) ? set.tagOf(log) : '';
     const unused = `${prefix}unused${place}/${name}`;
     const padding = random.chance(0.01) ? PADDING : '';
     // The transactions of other logs write this key too, so it is often locked.
@@ -122,11 +120,14 @@ export function logs(env: Environment, movingTag: string): WorkloadRun {
     };
   }
 
-  async function send(client: QuorateClient, plan: Plan, options: Options): Promise<Call<Appended>> {
+  /** @param isProtecting true if the cluster had level 6 before the request's first call */
+  async function send(client: QuorateClient, plan: Plan, options: Options, isProtecting: boolean): Promise<Call> {
     const { request, description } = plan;
     const sent = await call(env, `${request.name} (${description})`, () => plan.send(client, options), request);
-    for (const [i, log] of sent.result ? request[sent.result.branch].entries() : [])
+    for (const [i, log] of sent.result ? request[sent.result.branch].entries() : []) {
       lastSeen.set(log, Math.max(lastSeen.get(log)!, sent.result!.positions[i]!));
+      if (isProtecting) set.protected.add(log);
+    }
     return sent;
   }
 
@@ -135,8 +136,11 @@ export function logs(env: Environment, movingTag: string): WorkloadRun {
     const name = `q${++requests}`;
     const plan = (random.chance(0.3) ? planSingle : planTransaction)(name, log, random);
     const idempotencyKey = random.chance(0.85) && name;
-    const sendBy = (sender: QuorateClient): Promise<Call> =>
-      send(sender, plan, { idempotencyKey, ...(random.chance(0.1) && { timeoutMs: random.pick(SHORT_TIMEOUTS_MS) }) });
+    const { hasLevel6 } = set;
+    const sendBy = (sender: QuorateClient): Promise<Call> => {
+      const timeout = random.chance(0.1) && { timeoutMs: random.pick(SHORT_TIMEOUTS_MS) };
+      return send(sender, plan, { idempotencyKey, ...timeout }, hasLevel6);
+    };
     if (idempotencyKey === false) return void (await sendBy(client));
     const repeat = (): Promise<Call> => sendBy(random.pick([client, ...clients]));
     const [first] = await Promise.all([
@@ -149,7 +153,7 @@ export function logs(env: Environment, movingTag: string): WorkloadRun {
   /** Appends once, and writes the keys that refused transactions need. */
   async function probe(client: QuorateClient): Promise<Call> {
     const name = `q${++requests}`;
-    const texts = ['', movingTag, `{${prefix}c}`].map((place) => textKey(place));
+    const texts = ['', movingTag, set.tagOf('c')].map((place) => textKey(place));
     const plan: Plan = {
       request: { kind: 'append', name, success: ['a'], failure: [], hasReceipt: false },
       description: 'append to a',
@@ -160,68 +164,31 @@ export function logs(env: Environment, movingTag: string): WorkloadRun {
         return { branch: 'success', positions: [Number((results[0] as { position: string }).position)] };
       },
     };
-    const sent = await send(client, plan, {});
+    const sent = await send(client, plan, {}, set.hasLevel6);
     hasTexts ||= sent.outcome === 'committed';
     return sent;
   }
 
-  /** Reads a log from where the last read ended. */
-  async function read(
-    log: string,
-    verb: 'list' | 'read' | 'follow',
-    entriesAfter: (after: number) => AsyncIterable<{ readonly key: Buffer; readonly value?: Buffer | null }>,
-  ): Promise<Call<Entries>> {
-    const after = lastRead.get(log)!;
-    const run = async (): Promise<Entries> => {
-      const entries: [number, string][] = [];
-      for await (const { key, value } of entriesAfter(after))
-        entries.push([Number(String(key).split('/').at(-1)), String(value).trimEnd()]);
-      return entries;
-    };
-    const input = { kind: 'read', log, after, isComplete: verb !== 'follow' } as const;
-    const finished = await call<Entries, Input>(env, `${verb} ${log} after ${after}`, run, input);
-    lastRead.set(log, finished.result?.at(-1)?.[0] ?? after);
-    return finished;
+  async function readAndTrim(client: QuorateClient, log: string, random: SeededRandom): Promise<void> {
+    const { result } = await readers.resume(client, log, PAUSE_MS, random);
+    if (!result?.length || (log === CONSUMED && !readers.hasConsumer) || random.chance(0.6)) return;
+    // Often removes every entry, after which only the counter has the position.
+    await trim(set, client, log, readers.lastRead.get(log)! + random.int(0, 1));
   }
 
-  /** Unlike the client's reader, a list does not depend on the counter. */
-  const list = (client: QuorateClient, log: string, pageSize: number): Promise<Call<Entries>> =>
-    read(log, 'list', (after) => {
-      const start = entryKey(Buffer.from(keyOf(log)), BigInt(after + 1));
-      return client.list({ prefix: `${keyOf(log)}/`, start, pageSize });
-    });
-
-  /** Ends after `count` entries, or when the signal aborts. */
-  const follow = (client: QuorateClient, log: string, count: number, signal?: AbortSignal): Promise<Call<Entries>> =>
-    read(log, 'follow', async function* (after) {
-      try {
-        for await (const entry of client.log(keyOf(log)).read({ after, follow: true, signal })) {
-          yield entry;
-          if (Number(entry.position) === after + count) return;
-        }
-      } catch (error) {
-        if (!signal?.aborted || error !== signal.reason) throw error;
-      }
-    });
-
-  function readSomehow(client: QuorateClient, log: string, random: SeededRandom): Promise<Call<Entries>> {
-    if (random.chance(0.4)) return list(client, log, random.pick([5, 100]));
-    if (random.chance(0.6)) return read(log, 'read', (after) => client.log(keyOf(log)).read({ after }));
-    const stop = new AbortController();
-    void env.sleep(PAUSE_MS).then(() => stop.abort());
-    return follow(client, log, Number.POSITIVE_INFINITY, stop.signal);
-  }
-
-  async function consume(client: QuorateClient, log: string, random: SeededRandom): Promise<void> {
-    if (consumed.has(log)) return;
-    consumed.add(log);
-    const { result } = await readSomehow(client, log, random);
-    if (result?.length && random.chance(0.3)) {
-      // Often removes every entry, after which only the counter has the position.
-      const before = lastRead.get(log)! + random.int(0, 1);
-      await call(env, `trim ${log} before ${before}`, () => client.log(keyOf(log)).trim(before), { kind: 'trim' });
-    }
-    consumed.delete(log);
+  /** Returns the calls that run beside a burst of appends to the log. */
+  function companions(client: QuorateClient, log: string, random: SeededRandom): (() => Promise<unknown>)[] {
+    const chosen: (() => Promise<unknown>)[] = [() => readAndTrim(client, log, random)];
+    if (!set.hasLevel6) return chosen;
+    if (random.chance(0.25)) chosen.push(() => readers.reread(client, log, random));
+    if (set.protected.size > 0 && random.chance(0.7))
+      chosen.push(() => overwrite(set, client, random.pick([...set.protected]), `q${++requests}`, random));
+    if (log === DELETED && set.protected.has(log) && random.chance(0.6))
+      chosen.push(() => deleteUnread(set, client, random));
+    // Two instances compete. Most steps run none, so that the consumer falls behind and trims must stop at it.
+    if (!readers.hasConsumer || (log === CONSUMED && random.chance(0.25)))
+      for (const instance of [client, random.pick([...clients])]) chosen.push(() => readers.consume(instance));
+    return chosen;
   }
 
   /** Reads again if a request that got no response takes effect meanwhile. */
@@ -230,7 +197,7 @@ export function logs(env: Environment, movingTag: string): WorkloadRun {
       (await client.snapshot(LOGS.map(keyOf))).map((counter) => Number(counter?.value.toString() ?? 0));
     for (;;) {
       const counters = await readCounters();
-      await Promise.all(LOGS.map(async (log) => required(await list(client, log, 1_000))));
+      await Promise.all(LOGS.map(async (log) => required(await readers.list(client, log, 1_000, 0))));
       const found: FinalState['receipts'][number][] = [];
       for await (const { key, value, version } of client.list({ prefix: receipts, pageSize: 1_000 }))
         found.push([String(key).split('/').at(-1)!, String(value), version]);
@@ -242,23 +209,27 @@ export function logs(env: Environment, movingTag: string): WorkloadRun {
   return {
     async step(client, random) {
       clients.add(client);
+      if (!set.hasLevel6) await set.readLevel(client);
       if (!hasTexts) await probe(client);
       if (hasTexts) {
         const log = random.pick(['a', 'a', 'b', 'c']);
-        const burst = Array.from({ length: random.int(3, 6) }, () =>
+        const burst = Array.from({ length: random.int(2, 5) }, () =>
           submit(client, random.chance(0.75) ? log : random.pick(LOGS), random),
         );
-        await Promise.all([...burst, env.sleep(random.between(0, 30)).then(() => consume(client, log, random))]);
+        const others = companions(client, log, random).map((run) => env.sleep(random.between(0, 30)).then(run));
+        await Promise.all([...burst, ...others]);
       }
       await env.sleep(PAUSE_MS);
     },
     async finish(client) {
+      if (!set.hasLevel6) required(await set.readLevel(client));
       // A cluster that rejects every append violates nothing, so one must succeed after the faults, and wake a follower.
-      required(await list(client, 'a', 1_000));
-      const followed = follow(client, 'a', 1);
+      required(await readers.list(client, 'a', 1_000));
+      const followed = set.hasLevel6 && readers.follow(client, 'a', 1);
       await env.sleep(PAUSE_MS);
       required(await probe(client));
-      required(await followed);
+      if (followed) required(await followed);
+      if (set.hasLevel6) required(await readers.consume(client));
       const run = (): Promise<FinalState> => readFinalState(client);
       required(await call<FinalState, Input>(env, 'final read of counters and receipts', run, { kind: 'final read' }));
     },
@@ -269,7 +240,8 @@ export const logsChecker = (env: CheckEnvironment): Checker => new LogsChecker(e
 
 export const LOG_APPENDS: Workload = {
   name: 'logs',
-  description: 'appends to logs, of which many abort; positions follow the order of commits, with no gap or duplicate',
+  description:
+    'appends to logs, trims, deletes and consumes them; no position is reused, and no entry changes, is skipped or takes effect twice',
   level: LEVEL_5,
   needsFinish: true,
   isUnmeasured: true,
