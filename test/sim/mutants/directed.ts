@@ -334,6 +334,32 @@ export const DIRECTED_MUTANTS: readonly TestedMutant[] = [
     ],
   },
 
+  // Logs
+  {
+    name: 'shared-commit-changes-log',
+    property: 'a participant does not lock a write that would damage a log',
+    file: 'src/kv/storage/store/txn/lock-command.ts',
+    find: 'changesLog(state, part) ?',
+    replace: 'false ?',
+    test: ['test/integration/logs/protection.test.ts', 'refuses every write to a counter, to an entry'],
+  },
+  {
+    name: 'log-read-skips-gap',
+    property: 'a reader is told of the entries that it has missed',
+    file: 'src/kv/data/log/read-log.ts',
+    find: 'if (from <= to) {',
+    replace: 'if (from <= to) { return null;',
+    test: ['test/workloads/logs/workload.slow.test.ts', 'keeps logs without a gap'],
+  },
+  {
+    name: 'log-cursor-not-checked',
+    property: 'a cursor reveals a log that has gone back and grown again',
+    file: 'src/kv/data/log/read-log.ts',
+    find: 'after.appendedMs === null || after.appendedMs === next.appendedMs',
+    replace: 'true',
+    test: ['test/integration/logs/copies.test.ts', 'tells a reader that a copy has gone back'],
+  },
+
   // Access control
   {
     name: 'token-cache-trusted-forever',

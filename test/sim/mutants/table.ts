@@ -765,6 +765,42 @@ export const SIMULATED_MUTANTS: readonly SimulatedMutant[] = [
     faults: [],
     seconds: 30,
   },
+  {
+    name: 'log-counter-unprotected',
+    property: "only an append changes a log's counter",
+    file: 'src/kv/storage/store/commands/log-protection.ts',
+    find: 'WriteResult | null => isCounter(handle, key) ?',
+    replace: 'WriteResult | null => false ?',
+    caughtBy: 'stored logs: the counter',
+    faults: [],
+  },
+  {
+    name: 'log-entry-unprotected',
+    property: 'an entry of a log never changes',
+    file: 'src/kv/storage/store/commands/log-protection.ts',
+    find: 'if (log === null) return null;',
+    replace: 'if (log === null || handle.revision !== null) return null;',
+    caughtBy: 'stored logs: the entry',
+    faults: [],
+  },
+  {
+    name: 'consumer-ignores-stored-cursor',
+    property: 'an entry takes effect once, although two instances of a consumer run',
+    file: 'src/kv/client/logs/consumer.ts',
+    find: 'if (stored !== cursor) return stored;',
+    replace: '',
+    caughtBy: 'logs: the consumer of log',
+    faults: [],
+  },
+  {
+    name: 'trim-passes-consumer',
+    property: 'a plain trim keeps the entries that a consumer has yet to process',
+    file: 'src/kv/data/log/delete-log.ts',
+    find: 'before === null || force ?',
+    replace: 'true ?',
+    caughtBy: 'its consumer has yet to process',
+    faults: [],
+  },
 
   // Snapshot reads
   {

@@ -37,6 +37,7 @@ import { TtlNotShortened } from '../invariants/expiry/ttl-not-shortened.ts';
 import { AtMostOnce } from '../invariants/idempotency/at-most-once.ts';
 import { ForwardedOutcome } from '../invariants/idempotency/forwarded-outcome.ts';
 import { RejectionIsFinal } from '../invariants/idempotency/rejection-is-final.ts';
+import { StoredLogs } from '../invariants/logs/stored-logs.ts';
 import { ConfChangeProgress } from '../invariants/membership/conf-change-progress.ts';
 import { DowntimeBound } from '../invariants/membership/downtime-bound.ts';
 import { FreshReplicaIds } from '../invariants/membership/fresh-replica-ids.ts';
@@ -105,7 +106,11 @@ export class Invariants {
   readonly #options: InvariantsOptions;
   readonly cluster: ClusterView;
   readonly committed = new CommittedLog();
-  readonly changes = new CommittedChanges();
+  readonly #storedLogs = new StoredLogs();
+  readonly changes = new CommittedChanges((key, record) => {
+    const violation = this.#storedLogs.changed(key, record);
+    if (violation !== null) this.#options.failed(`stored logs: ${violation}`);
+  });
   readonly queues = new BoundedQueues(() => this.#options.limits);
   readonly immutableMaps = new ImmutableMaps();
   readonly coverage = new CoverageCounter();

@@ -5,7 +5,7 @@
  */
 import { slotOfRange } from '../../../../src/kv/api/data/key-range.ts';
 import type { KeyRange } from '../../../../src/kv/api/data/keys.ts';
-import { entryKey } from '../../../../src/kv/api/data/log-keys.ts';
+import { entryKey, logOf } from '../../../../src/kv/api/data/log-keys.ts';
 import {
   type Decision,
   isWrite,
@@ -63,6 +63,9 @@ export class AtomicCommit implements CommandInvariant {
       // With an idempotency key, the entry may have been appended before its range was locked.
       const isNewEntry = result.kind === 'appended' && command.idempotency === null;
       const keys = isNewEntry ? [command.key, entryKey(command.key, result.position)] : [command.key];
+      // A copied entry can raise its counter.
+      if (command.kind === 'copy' && result.kind === 'stored' && command.idempotency === null)
+        if (!command.stamp.isCounter && !command.isMirrored) keys.push(logOf(Buffer.from(command.key))!);
       return this.#conflict(keys, 'written') ?? this.#rangeConflict(group, keys, [], 'written');
     }
     switch (command.kind) {

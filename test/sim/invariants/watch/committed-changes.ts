@@ -7,7 +7,7 @@ import { decodeRecord, revisionOf } from '../../../../src/kv/api/format/record-c
 import { MAX_KEY_BYTES } from '../../../../src/kv/api/limits/cluster-limits.ts';
 import { TAG_AT } from '../../../../src/kv/storage/store/format/command-fields.ts';
 import { Table } from '../../../../src/kv/storage/store/format/key-layout.ts';
-import { KvStateMachine } from '../../../../src/kv/storage/store/index.ts';
+import { type KvRecord, KvStateMachine } from '../../../../src/kv/storage/store/index.ts';
 import { page } from '../../../../src/kv/storage/store/migration/page-command.ts';
 import { txnFinish } from '../../../../src/kv/storage/store/txn/participant-commands.ts';
 import { AppliedState } from '../../../../src/raft/runtime/apply/applied-state.ts';
@@ -25,18 +25,27 @@ export interface Change {
   readonly finish: number | null;
 }
 
+/** Called once for each change. The record is null for a removal. */
+type ChangeListener = (key: string, record: KvRecord | null) => void;
+
 export class CommittedChanges {
   readonly byKey = new Map<string, Change[]>();
   count = 0;
+  readonly #onChange: ChangeListener;
 
-  /** Every replica reports each change. The first report of each is in the order of the key's changes. */
-  record(key: string, revision: number, value: Buffer | null, finish: number | null = null): void {
+  constructor(onChange: ChangeListener = () => {}) {
+    this.#onChange = onChange;
+  }
+
+  /** Every replica reports each change. Returns true for the first report, which is in the order of the key's changes. */
+  record(key: string, revision: number, value: Buffer | null, finish: number | null = null): boolean {
     const changes = this.byKey.get(key) ?? [];
     this.byKey.set(key, changes);
     const last = changes.at(-1);
     const isNew =
       value === null ? last?.revision === revision && last.value !== null : revision > (last?.revision ?? 0);
     if (isNew) changes.push({ sequence: this.count++, revision, value, finish });
+    return isNew;
   }
 
   during(run: () => Promise<void>): Promise<void> {
@@ -44,8 +53,10 @@ export class CommittedChanges {
     let finish: number | null = null;
     const machines = new WeakMap<object, KvStateMachine>();
     const isChange = (row: Uint8Array): boolean => row[0] === Table.Record && !migrating;
-    const record = (row: Uint8Array, revision: number, value: Buffer | null): void =>
-      this.record(Buffer.from(row).toString('utf8', 1), revision, value, finish);
+    const record = (row: Uint8Array, revision: number, written: KvRecord | null): void => {
+      const key = Buffer.from(row).toString('utf8', 1);
+      if (this.record(key, revision, written?.value ?? null, finish)) this.#onChange(key, written);
+    };
     return withSpies(run, [
       beforeCall(KvStateMachine.prototype, 'open', function (_, rows) {
         machines.set(rows, this);
@@ -56,8 +67,8 @@ export class CommittedChanges {
       }),
       beforeCall(AppliedState.prototype, 'put', (row, bytes) => {
         if (!isChange(row)) return;
-        const { revision, value } = decodeRecord(bytes as Buffer);
-        record(row, revision, value);
+        const written = decodeRecord(bytes as Buffer);
+        record(row, written.revision, written);
       }),
       beforeCall(AppliedState.prototype, 'delete', function (row) {
         if (isChange(row) && !machines.get(this)?.unowned.marked.hasRow(Buffer.from(row)))
