@@ -134,6 +134,11 @@ async function expectLevel5Replayed({ client }: FixtureCluster, phase: Phase): P
 /** Checks the data of feature level 5, and that the phase's log continues after its last entry. */
 async function expectLevel5Phase({ client, redis }: FixtureCluster, phase: Phase): Promise<void> {
   const log = client.log(logName(phase));
+  // A restored cluster has the newest level, while the directories keep that of their release.
+  if ((await client.admin.upgradeStatus()).level > 5) {
+    for (const key of [logName(phase), `${logName(phase)}/${'1'.padStart(20, '0')}`])
+      await expect(client.put(key, '0')).rejects.toMatchObject({ code: 'log_protected' });
+  }
   expect(await log.append('new')).toMatchObject({ position: '3' });
   const entries: string[] = [];
   for await (const { value } of log.read()) entries.push(String(value));
