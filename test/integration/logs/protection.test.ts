@@ -66,9 +66,10 @@ test('protects the logs of level 5 once the cluster is upgraded', { tags: 'slow'
   simulate(
     async (scene) => {
       const { client } = scene;
-      const [emptied, trimmed] = ['{emptied}', '{trimmed}'];
+      const [emptied, trimmed, expired] = ['{emptied}', '{trimmed}', '{expired}'];
       for (const log of [LOG, emptied, trimmed]) await fill(client, 3, log);
       await client.delete(entry(1));
+      await client.log(expired).append('1', { ttl: '30s' });
       // This only resembles a log: the counter and the last key were not written together.
       await client.incr('{own}');
       await client.put(entry(1, '{own}'), '');
@@ -83,6 +84,10 @@ test('protects the logs of level 5 once the cluster is upgraded', { tags: 'slow'
         await expect(client.delete(log)).rejects.toMatchObject(PROTECTED);
         expect(await client.log(log).append('4')).toMatchObject({ position: '4' });
       }
+      while ((await client.log(expired).info()).first !== null) await scene.sleep(1_000);
+      // The row of an expired entry is removed a moment later.
+      await scene.sleep(5_000);
+      await expect(client.delete(expired)).rejects.toMatchObject(PROTECTED);
       await client.log(LOG).append('4');
       expect(await valuesOf(client.log(LOG), second!.cursor)).toEqual(['3', '4']);
     },

@@ -22,6 +22,7 @@ import { defineCommand } from './definition.ts';
 import { IdempotencyHandle } from './idempotency.ts';
 import type { IdempotencySweep } from './idempotency-scans.ts';
 import { KeyHandle } from './key-handle.ts';
+import { stampCounter, unstampedCounterOf } from './log-protection.ts';
 
 const SCAN_ROWS = 1_000;
 
@@ -55,8 +56,12 @@ export const expire = defineCommand<ExpireCommand, { readonly kind: 'expired'; r
     let removed = 0;
     for (const { key, revision } of keys) {
       const slot = slotOfKey(key);
-      if (state.txns.isLocked(key)) continue;
-      if (control.serves(slot) && new KeyHandle(state, slot, key).removeIfExpired(revision)) removed++;
+      if (state.txns.isLocked(key) || !control.serves(slot)) continue;
+      const handle = new KeyHandle(state, slot, key);
+      const log = unstampedCounterOf(state, handle, key);
+      if (!handle.removeIfExpired(revision)) continue;
+      removed++;
+      if (log !== null && !state.txns.blocksWrite(log)) stampCounter(handle.open(log));
     }
     for (const { key, idempotencyKey } of idempotency) {
       const slot = slotOfKey(key);

@@ -4,6 +4,7 @@
  * The other rows that this reads were not announced in `reads`, so a lookup may block. It is for a counter, which is
  * nearly always cached, or for a row that is nearly always missing, which a table's Bloom filter answers from memory.
  */
+import { asBuffer } from '../../../../raft/byte-reader.ts';
 import { LEVEL_6 } from '../../../../shardctrl/index.ts';
 import { hashTagEnd } from '../../../../shardctrl/model/slots.ts';
 import type { WriteResult } from '../../../api/data/keys.ts';
@@ -73,10 +74,11 @@ export const refuseLogKey = (handle: KeyHandle, key: Buffer): WriteResult | null
 
 /**
  * Returns the counter of the log that has this entry, if the counter has no stamp. It must get one when the entry is
- * deleted: once the last entry is gone, nothing else would show that the counter belongs to a log.
+ * removed: once the last entry is gone, nothing else would show that the counter belongs to a log.
  */
-export function unstampedCounterOf(entry: KeyHandle, key: Buffer): Buffer | null {
-  const log = entry.revision === null || entry.stamp !== undefined ? null : logAround(entry, key);
+export function unstampedCounterOf(state: StoreState, entry: KeyHandle, key: Uint8Array): Buffer | null {
+  if (!protectsLogs(state) || entry.storedBytes === 0 || entry.stamp !== undefined) return null;
+  const log = logAround(entry, asBuffer(key));
   return log !== null && entry.open(log).stamp === undefined ? log : null;
 }
 

@@ -112,15 +112,14 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     const key = new KeyHandle(state, slot, command.key, state.clockMs, undefined, rowKey);
     if (state.txns.bytes > 0 && spec.derivedKeys?.(key, command).some((each) => state.txns.blocksWrite(each)))
       return LOCKED;
-    const log =
-      command.kind === 'delete' && protectsLogs(state) ? unstampedCounterOf(key, asBuffer(command.key)) : null;
+    const log = command.kind === 'delete' ? unstampedCounterOf(state, key, command.key) : null;
     if (log !== null && state.txns.blocksWrite(log)) return LOCKED;
     const result =
       refuseReadOnly(state, key, command) ??
       refuseLogChange(state, key, command) ??
       applyTo(key, command, protectsLocks(state));
-    if (log !== null && result.kind === 'deleted') stampCounter(key.open(log));
-    key.removeIfExpired();
+    const hasExpired = key.removeIfExpired();
+    if (log !== null && (hasExpired || result.kind === 'deleted')) stampCounter(key.open(log));
     return result;
   }
 
