@@ -96,6 +96,11 @@ export interface ValueOptions extends ExpiryOptions {
   readonly contentType?: string | undefined;
 }
 
+export interface CopyOptions {
+  /** For tools: copies an entry or the counter of a log, with the `logStamp` that it had in a list. */
+  readonly logStamp?: string | undefined;
+}
+
 export interface PutOptions extends ValueOptions, WriteOptions {}
 
 /** The expiry and the content type of a log's entry. */

@@ -41,6 +41,8 @@ export interface Call extends Pick<HttpRequest, 'method' | 'body' | 'stream'> {
   readonly toOp?: (() => BatchOp) | undefined;
   /** The call may share a batch with other writes of its key, and such a batch runs them all at once. */
   readonly isUnordered?: boolean;
+  /** For a batch: returns the attempt of one of its operations instead, if that operation should be retried. */
+  readonly review?: (attempt: Attempt) => Attempt;
 }
 
 export interface CallResponse extends HttpResponse {

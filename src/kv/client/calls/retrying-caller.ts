@@ -218,6 +218,7 @@ export class RetryingCaller {
       } finally {
         leave();
       }
+      attempt = call.review?.(attempt) ?? attempt;
       const tookMs = clock.monotonicMs() - (state.deadlineMs - remainingMs);
       if (attempt.kind !== 'failure') state.slowestMs = Math.max(state.slowestMs, tookMs);
       else if (tookMs >= TIMED_OUT_FRACTION * shareMs * scale) state.timeouts++;

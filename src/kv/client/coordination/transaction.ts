@@ -9,6 +9,7 @@ import {
   checkType,
   type KeyInput,
   keyBytes,
+  STRING,
   type ValueInput,
   valueBytes,
 } from '../arguments.ts';
@@ -28,6 +29,7 @@ import {
 import { BOUNDS, type KeyBounds } from '../keys/ranges.ts';
 import { readResult, readView } from '../responses.ts';
 import type {
+  CopyOptions,
   CounterOptions,
   EntryOptions,
   IdempotentOptions,
@@ -55,6 +57,7 @@ export interface TxnResultJson {
   readonly results: readonly OpResult[];
 }
 
+const PUT_OPTIONS = { ...VALUE_OPTIONS, logStamp: STRING };
 const CONDITION_HINT = ' in a transaction; for a condition, use ifRevision() or ifExists()';
 
 type Results = readonly unknown[];
@@ -183,8 +186,8 @@ export class Transaction<Then extends Results = [], Else extends Results = []> i
   }
 
   /** Writes a key, replacing its value and expiry. The branch can have no other write to the key. */
-  put(key: KeyInput, value: ValueInput, options: ValueOptions = {}): With<Then, Else, 'put'> {
-    checkOptions(options, VALUE_OPTIONS);
+  put(key: KeyInput, value: ValueInput, options: ValueOptions & CopyOptions = {}): With<Then, Else, 'put'> {
+    checkOptions(options, PUT_OPTIONS);
     return this.#add(operations.put(key, value, options));
   }
 

@@ -11,10 +11,12 @@ import {
   keyBytes,
   type ValueInput,
 } from '../arguments.ts';
+import type { Call } from '../calls/call.ts';
 import { OutcomeUnknown, QuorateError } from '../errors.ts';
 import type {
   AppendOptions,
   CallOptions,
+  CopyOptions,
   ExpiryOptions,
   IncrOptions,
   IncrResult,
@@ -28,7 +30,7 @@ import type { KeyCalls } from './key-calls.ts';
 
 interface BatchArguments {
   get: ReadOptions;
-  put: { readonly value: ValueInput } & PutOptions;
+  put: { readonly value: ValueInput } & PutOptions & CopyOptions;
   delete: WriteOptions;
   incr: { readonly by?: number | bigint } & IncrOptions;
   touch: { readonly ttl?: Duration | Date | undefined } & Omit<ExpiryOptions, 'ttl'> & TouchOptions;
@@ -65,7 +67,10 @@ function prepare(calls: KeyCalls, operation: BatchOperation): Step['send'] {
       const { op, key, ...options } = operation;
       return calls[op](key, options);
     }
-    case 'put':
+    case 'put': {
+      const { op, key, value, logStamp: _, ...options } = operation;
+      return calls[op](key, value, options);
+    }
     case 'append': {
       const { op, key, value, ...options } = operation;
       return calls[op](key, value, options);
@@ -140,17 +145,28 @@ async function runInOrder(calls: KeyCalls, steps: readonly Step[], results: Sett
 export async function runBatch(calls: KeyCalls, ops: readonly BatchOperation[], options: CallOptions) {
   checkType('operations', ops, ['Array']);
   checkOptions(options, CALL_OPTIONS);
-  const steps = ops.map((own, position) => {
+  const steps: (Step & { readonly key: string })[] = [];
+  const copies = new Map<number, Call>();
+  for (const [position, own] of ops.entries()) {
     const operation = { ...options, ...own };
-    return { position, operation, send: prepare(calls, operation), key: keyBytes(own.key).toString('latin1') };
-  });
+    if (operation.op === 'put' && operation.logStamp !== undefined) {
+      const { op: _, key, value, ...rest } = operation;
+      copies.set(position, calls.copy(key, value, rest));
+    } else {
+      steps.push({ position, operation, send: prepare(calls, operation), key: keyBytes(own.key).toString('latin1') });
+    }
+  }
   const results: Settled[] = Array.from({ length: ops.length });
-  for (let start = 0; start < ops.length; start += WINDOW) {
+  for (let start = 0; start < steps.length; start += WINDOW) {
     const byKey = new Map<string, Step[]>();
     for (const step of steps.slice(start, start + WINDOW))
       if (!byKey.get(step.key)?.push(step)) byKey.set(step.key, [step]);
     await Promise.all([...byKey.values()].map((own) => runInOrder(calls, own, results)));
     options.signal?.throwIfAborted();
   }
+  if (copies.size === 0) return results;
+  const copied = await calls.sendCopies([...copies.values()], options);
+  for (const [i, position] of [...copies.keys()].entries()) results[position] = copied[i]!;
+  options.signal?.throwIfAborted();
   return results;
 }

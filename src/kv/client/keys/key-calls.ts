@@ -19,6 +19,7 @@ import { readOperation } from '../responses.ts';
 import type {
   AppendOptions,
   CallOptions,
+  CopyOptions,
   EntryOptions,
   IdempotentOptions,
   IncrOptions,
@@ -31,6 +32,7 @@ import type {
   WriteOptions,
 } from '../types.ts';
 import { LeasedPuts } from './leased-puts.ts';
+import { sendCopies } from './log-copies.ts';
 import { COUNTER_OPTIONS, EXPIRY_OPTIONS, operations, readCall, writeCall } from './operations.ts';
 
 export const READ_OPTIONS: OptionTypes<ReadOptions> = { consistency: STRING, maxStalenessMs: NUMBER, ...CALL_OPTIONS };
@@ -43,6 +45,7 @@ const INCR_OPTIONS: OptionTypes<IncrOptions> = { ...COUNTER_OPTIONS, ...IDEMPOTE
 const TOUCH_OPTIONS: OptionTypes<TouchOptions> = { ifMatch: STRING, ...IDEMPOTENT_OPTIONS };
 const WRITE_OPTIONS: OptionTypes<WriteOptions> = { ifNoneMatch: STRING, ...TOUCH_OPTIONS };
 export const PUT_OPTIONS: OptionTypes<PutOptions> = { ...VALUE_OPTIONS, ...WRITE_OPTIONS };
+const COPY_OPTIONS: OptionTypes<PutOptions & CopyOptions> = { ...PUT_OPTIONS, logStamp: STRING };
 export const ENTRY_OPTIONS: OptionTypes<EntryOptions> = { ...EXPIRY_OPTIONS, contentType: STRING };
 export const APPEND_OPTIONS: OptionTypes<AppendOptions> = { ...ENTRY_OPTIONS, ...WRITE_OPTIONS };
 
@@ -79,6 +82,17 @@ export class KeyCalls implements Record<OpName, unknown> {
     const mayJoin = lease !== undefined && (ifMatch ?? ifNoneMatch) === undefined && idempotencyKey === true;
     if (!mayJoin || !this.#context.coalesce) return this.#sender('put', call, options);
     return async () => this.#leasedPuts.put(operation, options, (rest) => this.#sender('put', call, rest)());
+  }
+
+  /** Returns the call of a put with a `logStamp`, for `sendCopies`. */
+  copy(key: KeyInput, value: ValueInput, options: PutOptions & CopyOptions): Call {
+    checkOptions(options, COPY_OPTIONS);
+    if (options.lease !== undefined) throw new TypeError('logStamp: cannot be combined with a lease');
+    return writeCall(this.#context, operations.put(key, value, options), options);
+  }
+
+  sendCopies(calls: readonly Call[], options: CallOptions) {
+    return sendCopies(this.#context, calls, options);
   }
 
   delete(key: KeyInput, options: WriteOptions) {

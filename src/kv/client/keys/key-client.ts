@@ -138,7 +138,7 @@ export class KeyClient implements Record<Exclude<OpName, 'append'>, unknown> {
 
   /**
    * Runs any number of independent operations; those on one key run in order. Not atomic: each succeeds or fails on
-   * its own, and is reported as by `Promise.allSettled`.
+   * its own, and is reported as by `Promise.allSettled`. Puts with a `logStamp` run after all others, in order.
    * @param options the timeout applies per operation
    * @example const [user, hits] = await client.batch([{ op: 'get', key: 'users/42' }, { op: 'incr', key: 'hits' }]);
    */

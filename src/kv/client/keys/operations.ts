@@ -26,6 +26,7 @@ import type { ClientContext } from '../context.ts';
 import { clientError } from '../errors.ts';
 import { encodeKeyPath } from '../key-path.ts';
 import type {
+  CopyOptions,
   CounterOptions,
   EntryOptions,
   ExpiryOptions,
@@ -46,6 +47,7 @@ export interface Operation extends CounterBounds {
   readonly expiresAtMs?: number;
   readonly lease?: string | undefined;
   readonly by?: string;
+  readonly logStamp?: string | undefined;
 }
 
 /** HTTP trims leading and trailing spaces. */
@@ -117,7 +119,7 @@ export const operations = {
   touch(key: KeyInput, expiry: NewExpiry): Operation {
     return { op: 'touch', key: checkedKey(key), ...expiryOf(expiryOptionsOf(expiry), 'none') };
   },
-  put(key: KeyInput, value: ValueInput, options: ValueOptions): Operation {
+  put(key: KeyInput, value: ValueInput, options: ValueOptions & CopyOptions): Operation {
     const contentType = options.contentType || 'application/octet-stream';
     checkText('content type', contentType, VISIBLE_AND_SPACE, 'visible ASCII characters');
     return {
@@ -126,6 +128,7 @@ export const operations = {
       value: valueBytes(value),
       contentType,
       lease: options.lease === undefined ? undefined : checkedLeaseId(options.lease),
+      logStamp: options.logStamp,
       ...expiryOf(options, 'keep', 'none'),
     };
   },
@@ -158,6 +161,7 @@ export function operationJson(operation: Operation): Op {
     by,
     min: min?.toString(),
     max: max?.toString(),
+    log_stamp: operation.logStamp,
   } as Op;
 }
 

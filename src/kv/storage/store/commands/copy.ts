@@ -7,6 +7,7 @@
 import { asBuffer, DecodeError } from '../../../../raft/byte-reader.ts';
 import { LEVEL_6 } from '../../../../shardctrl/index.ts';
 import type { CopyCommand, KvRecord, WriteResult } from '../../../api/data/keys.ts';
+import { counterFits, entryFits, isAnotherLog, isSameAppend } from '../../../api/data/log-copy.ts';
 import { entryKey, logOf, positionOf } from '../../../api/data/log-keys.ts';
 import {
   lastPositionOf,
@@ -49,8 +50,9 @@ function copyCounter(key: KeyAccess, command: CopyCommand): WriteResult {
   if (last === null) return notALog(log);
   const copied = lastPositionOf(asBuffer(command.value))!;
   if (last > copied || (last === copied && counter.stamp !== undefined)) return unchanged(key);
-  const isAnother = last > 0n && stampOf(counter).createdMs !== command.stamp.createdMs;
-  return isAnother ? conflict(log, ANOTHER_LOG) : store(key, command);
+  return counterFits({ last, stamp: stampOf(counter) }, command.stamp)
+    ? store(key, command)
+    : conflict(log, ANOTHER_LOG);
 }
 
 function copyEntry(key: KeyAccess, command: CopyCommand): WriteResult {
@@ -62,40 +64,25 @@ function copyEntry(key: KeyAccess, command: CopyCommand): WriteResult {
   const last = counter === null ? 0n : lastPositionOf(counter.value);
   if (last === null) return notALog(log);
   if (old !== null) {
-    const times = [stamp.appendedMs, stampOf(old).appendedMs];
-    const isSame = old.value.equals(command.value) && (times[0] === times[1] || times.includes(0));
+    const isSame =
+      old.value.equals(command.value) && old.contentType === command.contentType && isSameAppend(stamp, stampOf(old));
     if (!isSame) return conflict(log, `has another entry ${position}`);
     if (position > last) storePosition(counterKey, counter, position, stampOf(old));
     return unchanged(key);
   }
-  if (last > 0n && stampOf(counter).createdMs !== stamp.createdMs) return conflict(log, ANOTHER_LOG);
-  if (!fitsNeighbours(counterKey, log, position, last, command))
-    return conflict(log, `has had another entry ${position}`);
+  const end = { last, stamp: stampOf(counter) };
+  if (isAnotherLog(end, stamp)) return conflict(log, ANOTHER_LOG);
+  const stampAt = (at: bigint) => {
+    const entry = key.open(entryKey(log, at)).read();
+    return entry === null ? undefined : stampOf(entry);
+  };
+  if (!entryFits(end, position, stamp, stampAt)) return conflict(log, `has had another entry ${position}`);
   const result = store(key, command);
   if (position > last || counter!.stamp === undefined) {
     counterKey.shareRevision?.(result.revision);
     storePosition(counterKey, counter, position > last ? position : last, stamp);
   }
   return result;
-}
-
-/**
- * Two clusters can continue one log differently, as after a failover. The times in the records around a missing entry
- * show whether a copy stems from the other continuation.
- */
-function fitsNeighbours(counter: KeyAccess, log: Buffer, position: bigint, last: bigint, { stamp }: CopyCommand) {
-  const lastMs = stampOf(counter.read()).appendedMs;
-  const timesAt = (at: bigint) => {
-    const entry = counter.open(entryKey(log, at)).read();
-    return entry && stampOf(entry);
-  };
-  const beforeMs = position === last + 1n && last > 0n ? lastMs : timesAt(position - 1n)?.appendedMs;
-  const ownMs = position === last ? lastMs : timesAt(position + 1n)?.previousMs;
-  return (
-    (beforeMs ?? stamp.previousMs) === stamp.previousMs &&
-    (ownMs ?? stamp.appendedMs) === stamp.appendedMs &&
-    (position > last || stamp.appendedMs <= lastMs)
-  );
 }
 
 export const copy = defineWrite<CopyCommand>({
