@@ -13,7 +13,7 @@ const LAYERS = {
   'src/shardctrl': 'model planner state migration membership balance upgrade',
   'src/kv':
     'api client console tools config storage cluster auth data reshard maintenance telemetry server redis node chaos cli',
-  'src/kv/tools': 'import backup mirror bench',
+  'src/kv/tools': 'logs import backup mirror bench',
   'src/kv/storage': 'engine store',
   'src/kv/cluster': 'rpc throttle time map capacity peers replica tasks outages executor membership',
   'src/kv/data': 'snapshot-reads routing list txn watch log lease broadcast',

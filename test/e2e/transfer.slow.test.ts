@@ -2,7 +2,6 @@
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { text } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import { afterAll, expect, onTestFinished, test } from 'vitest';
 import { QuorateClient } from '../../src/kv/client/index.ts';
@@ -36,27 +35,6 @@ test('imports an export into another cluster', async () => {
   );
   expect(await exported(standby)).toBe(await exported(primary));
   await destination.deletePrefix('copy/');
-});
-
-test('continues a log after an export during which it grew, and after an import over a longer log', async () => {
-  const name = 'logs/{orders}';
-  async function appendMany(): Promise<void> {
-    const txn = source.txn().append(name, 'v');
-    for (let i = 1; i < 500; i++) txn.append(name, 'v'.repeat(500));
-    await txn.commit();
-  }
-  for (let i = 0; i < 5; i++) await appendMany();
-  // The export cannot finish its first page until its output is read.
-  const child = spawn(process.execPath, [PROGRAM, 'export', 'logs/'], { env: primary.environment });
-  onTestFinished(() => void child.kill());
-  await once(child.stdout, 'readable');
-  await appendMany();
-  const lines = await text(child.stdout);
-  expect((await quorate(standby, 'import', lines)).out).toBe('imported 2501 keys\n');
-  expect(await destination.log(name).append('v')).toMatchObject({ position: '2501' });
-  expect(await quorate(standby, 'import', lines)).toMatchObject({ exit: 0, err: expect.stringContaining('1 log') });
-  expect(await destination.log(name).append('v')).toMatchObject({ position: '2502' });
-  await Promise.all([source, destination].map((client) => client.deletePrefix('logs/')));
 });
 
 test('carries the time of expiry', async () => {

@@ -1,4 +1,5 @@
 /** Checks keys against the limits of the cluster that is to store them, so that a restore or an import can fail early. */
+import { LEVEL_6 } from '../../shardctrl/model/feature-level.ts';
 import { quotedKey } from '../api/text/key-json.ts';
 import type { QuorateClient } from '../client/index.ts';
 
@@ -12,17 +13,20 @@ interface Entry {
 export class DestinationLimits {
   /** The `limits.value_bytes` of the node that responded. */
   readonly valueBytes: number;
+  /** False below feature level 6, where records have no stamps. */
+  readonly protectsLogs: boolean;
   readonly #problems: string[] = [];
   #rejected = 0;
   #largestBytes = 0;
 
-  private constructor(valueBytes: number) {
+  private constructor(valueBytes: number, level: number) {
+    this.protectsLogs = level >= LEVEL_6;
     this.valueBytes = valueBytes;
   }
 
   static async read(client: QuorateClient): Promise<DestinationLimits> {
-    const { value_bytes: valueBytes } = await client.admin.request('GET /v1/limits', {});
-    return new DestinationLimits(valueBytes);
+    const { value_bytes: valueBytes, level } = await client.admin.request('GET /v1/limits', {});
+    return new DestinationLimits(valueBytes, level);
   }
 
   /** False if `problemOf` accepts every entry whose value has at most this size. */

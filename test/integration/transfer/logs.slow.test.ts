@@ -3,11 +3,13 @@ import { expect, it } from 'vitest';
 import { entryKey } from '../../../src/kv/api/data/log-keys.ts';
 import type { QuorateClient } from '../../../src/kv/client/index.ts';
 import { promote } from '../../../src/kv/tools/mirror/destination.ts';
+import { LEVEL_5 } from '../../../src/shardctrl/index.ts';
 import { backupOf, Destination } from '../../sim/restore/destination.ts';
 import { collectBackup } from '../../support/collect-backup.ts';
 import { serveRequest } from '../../support/sim-api.ts';
-import { setUp } from '../backup/follow-helpers.ts';
+import { LARGE, setUp } from '../backup/follow-helpers.ts';
 import { mapOf, ownerOf, reshard, type SimCluster } from '../scenarios/helpers.ts';
+import { entriesOf } from './log-scene.ts';
 import { ALL, scenario } from './mirror-scene.ts';
 
 const LOGS = ['{a}', '{b}', '{c}', '{d}'];
@@ -75,8 +77,8 @@ it('continues after the restore of a backup and of a point that were taken while
   }
 });
 
-it('continues after the restore of a prefix, also over a log that has grown', async () => {
-  const destination = await Destination.start();
+it('continues after the restore of a prefix at feature level 5, also over a log that has grown', async () => {
+  const destination = await Destination.start({ level: LEVEL_5 });
   const { cluster, client } = destination;
   const next = () => cluster.settle(continueLog(client, '{a}'));
   await cluster.settle(append(client, '{a}', 3));
@@ -155,4 +157,31 @@ it('keeps a fingerprint valid across a failover, a split and a merge, until its 
   }
   for (const prefix of prefixes) await cluster.settle(client.put(`${prefix}0`, 'v'));
   await expectAll(false);
+});
+
+it('keeps cursors in a restored point, and tells a reader that it has gone back', async () => {
+  const { cluster, client, follow, next, open, expectCurrent } = await setUp();
+  const log = client.log('{a}');
+  await cluster.settle(log.append('in the base'));
+  follow({ access: false });
+  await next();
+  for (const value of ['small', LARGE]) await cluster.settle(log.append(value));
+  await next();
+  const stored = await next();
+  await expectCurrent(stored);
+  const point = await open(stored);
+  const original = await cluster.settle(entriesOf(client, '{a}'));
+  await cluster.settle(log.append('lost'));
+  const { cursor } = (await cluster.settle(Array.fromAsync(log.read()))).at(-1)!;
+  for (const isWhole of [true, false]) {
+    const copy = await Destination.start();
+    await (isWhole ? copy.restore(point) : copy.restorePrefix(point, '{a}'));
+    expect(await copy.cluster.settle(entriesOf(copy.client, '{a}'))).toEqual(original);
+    await copy.cluster.settle(append(copy.client, '{a}', 2));
+    const reading = Array.fromAsync(copy.client.log('{a}').read({ after: cursor }));
+    await expect(copy.cluster.settle(reading)).rejects.toMatchObject({ code: 'log_rewound' });
+  }
+  const old = await Destination.start({ level: LEVEL_5 });
+  await expect(old.restore(point)).rejects.toThrow('belongs to a log of feature level 6');
+  expect(await old.cluster.settle(old.client.admin.request('GET /v1/admin/restore', {}))).toEqual({ restore: null });
 });

@@ -19,8 +19,8 @@ export async function contentsOf(client: QuorateClient): Promise<string[]> {
 type Shape = Partial<Parameters<typeof SimCluster.healthy>[0]>;
 
 /** @param shape of the destination */
-export async function createScene(seed?: number, shape: Shape = {}) {
-  const from = await SimCluster.healthy({ nodes: 3, shards: 2, ...(seed && { seed }) });
+export async function createScene(seed?: number, shape: Shape = {}, sourceShape: Shape = {}) {
+  const from = await SimCluster.healthy({ nodes: 3, shards: 2, ...(seed && { seed }), ...sourceShape });
   const to = await SimCluster.healthy({
     nodes: 3,
     shards: 3,
@@ -56,13 +56,14 @@ export async function createScene(seed?: number, shape: Shape = {}) {
 export type Scene = Awaited<ReturnType<typeof createScene>>;
 type Play = (scene: Scene) => Promise<void>;
 
-export const scenario = (title: string, play: Play, tags: string[] = [], shape: Shape = {}) =>
+export const scenario = (title: string, play: Play, tags: string[] = [], shape: Shape = {}, sourceShape: Shape = {}) =>
   it(title, { tags }, async () => {
-    const scene = await createScene(undefined, shape);
+    const scene = await createScene(undefined, shape, sourceShape);
     await scene.from.settle(play(scene), 120_000);
   });
 
-export const slowScenario = (title: string, play: Play, shape: Shape = {}) => scenario(title, play, ['slow'], shape);
+export const slowScenario = (title: string, play: Play, shape: Shape = {}, sourceShape: Shape = {}) =>
+  scenario(title, play, ['slow'], shape, sourceShape);
 
 /** Sends one request to a node, without a client's retries. Resolves to the error code, or else to `ok`. */
 export async function codeAt(cluster: SimCluster, node: string, line: string, json?: unknown): Promise<string> {

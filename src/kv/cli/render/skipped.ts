@@ -14,6 +14,7 @@ function detailOf({ reason, type, database }: SkippedGroup, valueBytes: number):
     key_too_long: `the key is too long: the limit is ${MAX_KEY_BYTES} bytes, including any prefix`,
     field_expiry: 'the hash has fields with their own expiry',
     kept_changing: 'the type changed during every attempt to read it',
+    diverged: 'the cluster has other entries in a log of that name, and never uses a position twice',
     database_out_of_range: `database ${database} is above ${REDIS_DATABASES - 1}`,
   }[reason];
 }

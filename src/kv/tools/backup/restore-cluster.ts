@@ -5,6 +5,7 @@ import { joinRecords } from '../../api/format/backup-page.ts';
 import { keyOfPageRecord, rowOfPageRecord } from '../../api/format/page-codec.ts';
 import { decodeRecord } from '../../api/format/record-codec.ts';
 import type { AccessChanges, RestoreView } from '../../api/index.ts';
+import { quotedKey } from '../../api/text/key-json.ts';
 import type { QuorateClient } from '../../client/index.ts';
 import { readClusterTime } from '../cluster-time.ts';
 import { DestinationLimits } from '../destination-limits.ts';
@@ -50,15 +51,19 @@ export const restorableKeys = ({ manifest, leased }: Restorable): number =>
 /**
  * Checks a verified backup against the cluster's limits. The cluster would load any record, but a
  * value above its limit could not be updated afterwards.
- * @throws Error that names the keys and the setting
+ * @throws Error that names the keys and the setting, or a log for which the cluster's feature level is too low
  */
 export async function checkLimits(backup: Restorable, client: QuorateClient): Promise<void> {
   const limits = await DestinationLimits.read(client);
-  if (!limits.mayReject(backup.largestValueBytes)) return;
+  if (limits.protectsLogs && !limits.mayReject(backup.largestValueBytes)) return;
   const nowMs = Math.max(await readClusterTime(client), Date.parse(backup.manifest.created));
   for await (const records of backup.records(undefined, USERS_KEYS)) {
     for (const record of records) {
-      const { value, expiresMs, lease } = decodeRecord(rowOfPageRecord(record));
+      const { value, expiresMs, lease, stamp } = decodeRecord(rowOfPageRecord(record));
+      if (stamp !== undefined && !limits.protectsLogs) {
+        const problem = `the key ${quotedKey(keyOfPageRecord(record))} belongs to a log of feature level 6`;
+        throw new Error(`${problem}; upgrade the cluster and run 'quorate upgrade finalize'; nothing was changed`);
+      }
       if (lease === undefined && (expiresMs === 0 || expiresMs > nowMs))
         limits.observe({ key: keyOfPageRecord(record), value });
     }

@@ -4,7 +4,10 @@
  */
 
 import { createHash } from 'node:crypto';
+import type { KvRecord } from '../../api/data/keys.ts';
+import { entryKey, logNameFault, logOf } from '../../api/data/log-keys.ts';
 import { isMirrorKey } from '../../api/data/mirror-keys.ts';
+import { formatStamp, parseStamp } from '../../api/format/log-stamp.ts';
 import { keyOfPageRecord, nameOfPageRecord, rowOfPageRecord } from '../../api/format/page-codec.ts';
 import { decodeRecord } from '../../api/format/record-codec.ts';
 import { MAX_EXPIRES_AT_MS } from '../../api/limits/cluster-limits.ts';
@@ -13,10 +16,15 @@ import { OutcomeUnknown, QuorateError } from '../../client/errors.ts';
 import type { ListedPage, QuorateClient } from '../../client/index.ts';
 import { readClockOffset } from '../cluster-time.ts';
 import { DestinationLimits } from '../destination-limits.ts';
-import { BulkWriter, type Item, type Removal } from '../import/bulk-writer.ts';
-import { rewindingWrites } from '../log-counters.ts';
+import { BulkWriter } from '../import/bulk-writer.ts';
+import type { Item, Outcome, Removal } from '../import/items.ts';
+import { untimedStampOf } from '../import/log-writer.ts';
+import { counterOf, isCounterStamp, readListed } from '../logs/counters.ts';
+import { LogFinder } from '../logs/log-finder.ts';
+import { rewindingWrites } from '../logs/unstamped-logs.ts';
 import type { Restorable } from './archive/backup-reader.ts';
 import { namesOf, type Selection } from './archive/name-range.ts';
+import { LiveLogs, type Verdict } from './live-logs.ts';
 import type { RestoreJournal } from './restore-journal.ts';
 
 /** The memory for live keys. A prefix with more is compared in several ranges. */
@@ -31,11 +39,13 @@ export type Difference = 'missing' | 'changed' | 'added';
 
 /**
  * - `conflict`: the key has changed since this run or the first one compared it.
- * - `kept`: it differs, but `keepExisting` is set, or it is the counter of a log whose later entries stay.
+ * - `kept`: it differs, but `keepExisting` is set, or it is the counter of a log, which is never lowered, or an entry
+ *   that differs only in its expiry.
+ * - `diverged`: the cluster has another log of that name, or has continued the log differently.
  * - `leased`: it has a lease in the backup or in the cluster.
  * - `expired`: its value in the backup has expired.
  */
-export type SkipReason = 'conflict' | 'kept' | 'leased' | 'expired';
+export type SkipReason = 'conflict' | 'kept' | 'diverged' | 'leased' | 'expired';
 
 export interface PrefixOptions {
   readonly client: QuorateClient;
@@ -65,6 +75,8 @@ interface LiveKey {
   readonly revision: string;
   /** Of the content type and the value. Null if the key has a lease. */
   readonly digest: string | null;
+  /** The value as the last position of a log, or null if the key cannot be a counter. */
+  readonly last: bigint | null;
   /** The Unix times between which the key expires, or null if it never does. */
   readonly expiry: readonly [earliestMs: number, latestMs: number] | null;
 }
@@ -74,6 +86,9 @@ const digestOf = (contentType: string | null, value: Uint8Array): string =>
 
 const expiresAlike = ({ expiry }: LiveKey, atMs: number | undefined): boolean =>
   expiry === null ? atMs === undefined : atMs !== undefined && expiry[0] <= atMs && atMs <= expiry[1];
+
+/** Without the copies, each queued write would keep its whole file in memory. */
+const detached = (item: Item): Item => ({ ...item, key: Buffer.from(item.key), value: Buffer.from(item.value) });
 
 function namingKey(error: Error, { key, value }: Item | Removal): Error {
   const detail = `cannot ${value === null ? 'delete' : 'restore'} ${quotedKey(key)}: ${error.message}`;
@@ -100,6 +115,20 @@ export async function restorePrefix(backup: Restorable, options: PrefixOptions):
   }).run(backup);
 }
 
+async function savedRecord(backup: Restorable, bytes: Buffer): Promise<KvRecord | null> {
+  for await (const records of backup.records(undefined, namesOf({ kind: 'key', bytes })))
+    for (const record of records) return decodeRecord(rowOfPageRecord(record));
+  return null;
+}
+
+/** Like `readLogEnd`, for a backup. */
+async function hasLog(backup: Restorable, log: Buffer): Promise<boolean> {
+  const counter = await savedRecord(backup, log);
+  const last = counter && counterOf({ key: log, value: counter.value });
+  if (counter === null || last === null) return false;
+  return counter.stamp?.isCounter ?? (await savedRecord(backup, entryKey(log, last)))?.revision === counter.revision;
+}
+
 /** Bounds on the present Unix time of the cluster. */
 interface ClusterClock {
   earliestMs(): number;
@@ -114,18 +143,29 @@ class PrefixRestore {
   readonly #writer: BulkWriter<Item | Removal>;
   /** The keys of the current range that have not been found in the backup yet, by name. */
   readonly #live = new Map<string, LiveKey>();
+  readonly #logs: LiveLogs;
+  readonly #finder = new LogFinder();
+  /** Whether the backup has a log of which the selection has only entries, as with the prefix `LOG/`. */
+  #hasOuterLog: boolean | undefined;
+  /** The counters that would raise a live log. They are judged last, because an entry may show that the log differs. */
+  readonly #raises: Item[] = [];
   /** The keys that have been created, but are not in the journal yet. */
   readonly #created: Buffer[] = [];
   readonly #counts: PrefixCounts = {
     ...{ saved: 0, listed: 0, unchanged: 0, missing: 0, changed: 0, added: 0 },
-    ...{ restored: 0, deleted: 0, conflict: 0, kept: 0, leased: 0, expired: 0 },
+    ...{ restored: 0, deleted: 0, conflict: 0, kept: 0, diverged: 0, leased: 0, expired: 0 },
   };
 
   constructor(options: PrefixOptions, limits: DestinationLimits, clock: ClusterClock) {
     this.#limits = limits;
     this.#options = options;
     this.#clock = clock;
-    this.#writer = new BulkWriter(options.client, namingKey, (write, isApplied) => this.#settle(write, isApplied));
+    this.#logs = new LiveLogs(options.client);
+    this.#writer = new BulkWriter(options.client, {
+      protectsLogs: limits.protectsLogs,
+      errorOf: namingKey,
+      onResult: (write, outcome) => this.#settle(write, outcome),
+    });
   }
 
   async run(backup: Restorable): Promise<PrefixCounts> {
@@ -143,9 +183,10 @@ class PrefixRestore {
       if (cursor !== null && bytes < rangeBytes) continue;
       const end = cursor === null ? whole.end : `${page.items.at(-1)!.key.toString('latin1')}\0`;
       if (!dryRun && journal?.isComplete === false) await journal.record(this.#revisions(cursor));
+      await this.#logs.complete(end);
       for await (const records of backup.records(this.#showProgress, { start, end }))
-        for (const record of records) await this.#compare(record);
-      await this.#finishRange();
+        for (const record of records) await this.#compare(backup, record);
+      await this.#finishRange(cursor === null ? null : end);
       [start, bytes] = [end, 0];
     } while (cursor !== null);
     this.#limits.throwIfExceeded();
@@ -169,29 +210,34 @@ class PrefixRestore {
     const { kind, bytes } = selection;
     if (kind === 'prefix')
       return client.listPage({ prefix: bytes, pageSize: PAGE_KEYS, atomic: false, keysOnly, cursor });
-    const found = await client.get(bytes);
+    const found = await (logNameFault(logOf(bytes) ?? bytes) === null ? readListed(client, bytes) : client.get(bytes));
     return { items: found === null ? [] : [{ ...found, key: bytes }], cursor: null };
   }
 
   /** Returns the memory that the keys take, in bytes. */
   #remember({ items }: ListedPage, sentMs: number): number {
     const [fromMs, toMs] = [sentMs - EXPIRY_TOLERANCE_MS, this.#clock.latestMs() + EXPIRY_TOLERANCE_MS];
-    for (const { key, value, contentType, revision, expiresInMs, lease } of items) {
+    let bytes = 0;
+    for (const item of items) {
+      const { key, value, contentType, revision, expiresInMs, lease } = item;
       if (isMirrorKey(key)) continue;
+      const copies = this.#limits.protectsLogs && this.#logs.observe(item) ? 2 : 1;
+      bytes += copies * (key.length + LIVE_KEY_OVERHEAD_BYTES);
       this.#live.set(key.toString('latin1'), {
         revision,
+        last: counterOf(item),
         digest: lease === undefined ? digestOf(contentType, value!) : null,
         expiry: expiresInMs === null ? null : [fromMs + expiresInMs, toMs + expiresInMs],
       });
     }
-    return items.reduce((sum, { key }) => sum + key.length + LIVE_KEY_OVERHEAD_BYTES, 0);
+    return bytes;
   }
 
-  async #compare(record: Buffer): Promise<void> {
+  async #compare(backup: Restorable, record: Buffer): Promise<void> {
     const [key, name] = [keyOfPageRecord(record), nameOfPageRecord(record)];
     // An old checkpoint would undo a promotion, and let the mirror overwrite this cluster again.
     if (isMirrorKey(key)) return;
-    const { value, contentType, expiresMs, lease } = decodeRecord(rowOfPageRecord(record));
+    const { value, contentType, expiresMs, lease, stamp, revision } = decodeRecord(rowOfPageRecord(record));
     const live = this.#live.get(name);
     this.#live.delete(name);
     this.#counts.saved++;
@@ -200,18 +246,47 @@ class PrefixRestore {
     const expiresAtMs =
       expiresMs === 0 ? undefined : Math.min(expiresMs - this.#clock.backupAheadMs, MAX_EXPIRES_AT_MS);
     if (expiresAtMs !== undefined && expiresAtMs <= this.#clock.earliestMs()) return this.#report('expired', key);
-    if (live && expiresAlike(live, expiresAtMs) && live.digest === digestOf(contentType, value)) {
-      this.#counts.unchanged++;
-      return;
-    }
-    this.#report(live ? 'changed' : 'missing', key);
-    if (live && (this.#options.keepExisting || (await this.#rewindsLog(key, value)))) return this.#report('kept', key);
-    if (this.#options.dryRun) this.#limits.observe({ key, value });
-    // Without the copies, each queued write would keep its whole file in memory.
-    const copies = { key: Buffer.from(key), value: Buffer.from(value) };
-    await this.#write({ ...copies, contentType, expiresInMs: null, expiresAtMs, ifRevision: live?.revision ?? null });
+    const saved = { key, value, contentType, expiresInMs: null, expiresAtMs, ifRevision: live?.revision ?? null };
+    const log = logOf(key);
+    const isOuter = log !== null && log.length < this.#options.selection.bytes.length;
+    if (isOuter && this.#limits.protectsLogs) await this.#logs.include(log);
+    if (isOuter && stamp === undefined) this.#hasOuterLog ??= await hasLog(backup, log);
+    const isInLog = this.#logs.protects(key) || (isOuter && this.#hasOuterLog === true);
+    const logStamp = stamp === undefined ? (isInLog ? untimedStampOf(saved) : undefined) : formatStamp(stamp);
+    if (logStamp === null) return this.#report('diverged', key);
+    const item = { ...saved, logStamp };
+    const hasSameValue = live && live.digest === digestOf(contentType, value);
+    const isEqual = hasSameValue === true && expiresAlike(live!, expiresAtMs);
+    const verdict = await this.#judge(item, live, hasSameValue);
+    if (verdict === 'unchanged' && isEqual) this.#counts.unchanged++;
+    else if (verdict === 'write' && isCounterStamp(logStamp) && this.#logs.isCounter(key))
+      this.#raises.push(detached(item));
+    else await this.#restore(item, verdict === 'unchanged' ? 'kept' : verdict);
+    if (logStamp !== undefined || this.#options.dryRun) return;
+    const isWritten = verdict === 'write' && !this.#options.journal?.hasChanged(key, item.ifRevision);
+    const counter = this.#finder.observe(item, revision, expiresMs > 0, isWritten);
+    if (counter !== null) this.#writer.protect(counter);
   }
 
+  /** @param hasSameValue undefined if the cluster lacks the key */
+  async #judge(item: Item, live: LiveKey | undefined, hasSameValue: boolean | undefined): Promise<Verdict> {
+    const { key, value, logStamp, expiresAtMs } = item;
+    const stamp = logStamp === undefined ? null : parseStamp(logStamp)!;
+    if (stamp?.isCounter) return this.#logs.judgeCounter(key, counterOf(item)!, stamp, live?.last);
+    if (stamp !== null && this.#limits.protectsLogs) return this.#logs.judgeEntry(key, stamp, hasSameValue);
+    if (live === undefined) return 'write';
+    if (hasSameValue && expiresAlike(live, expiresAtMs)) return 'unchanged';
+    return this.#options.keepExisting || (await this.#rewindsLog(key, value)) ? 'kept' : 'write';
+  }
+
+  async #restore(item: Item, verdict: Exclude<Verdict, 'unchanged'>): Promise<void> {
+    if (verdict !== 'diverged') this.#report(item.ifRevision === null ? 'missing' : 'changed', item.key);
+    if (verdict !== 'write') return this.#report(verdict, item.key);
+    if (this.#options.dryRun) this.#limits.observe(item);
+    await this.#write(detached(item));
+  }
+
+  /** For a key that no shard protects, but that may be the counter of a log. */
   async #rewindsLog(key: Buffer, value: Buffer): Promise<boolean> {
     const { client, exact, selection } = this.#options;
     // A prefix that selects a counter selects its entries too, so an exact restore deletes the later ones.
@@ -219,20 +294,34 @@ class PrefixRestore {
     return (await rewindingWrites(client, [{ key, value }])).size > 0;
   }
 
-  /** The live keys that remain are not in the backup. */
-  async #finishRange(): Promise<void> {
+  /**
+   * The live keys that remain are not in the backup.
+   * @param end the start of the next range, or null after the last
+   */
+  async #finishRange(end: string | null): Promise<void> {
+    const { exact } = this.#options;
     for (const [name, { revision, digest }] of this.#live) {
       const key = Buffer.from(name, 'latin1');
       this.#report(digest === null ? 'leased' : 'added', key);
-      if (digest !== null && this.#options.exact) await this.#write({ key, value: null, ifRevision: revision });
+      if (digest === null || !exact) continue;
+      if (this.#logs.isCounter(key)) this.#report('kept', key);
+      else await this.#write({ key, value: null, ifRevision: revision });
     }
     this.#live.clear();
-    await this.#journaled(this.#writer.flush());
+    for (const counter of this.#raises.splice(0)) {
+      if (end?.startsWith(counter.key.toString('latin1'))) this.#raises.push(counter);
+      else await this.#restore(counter, this.#logs.isDiverged(counter.key) ? 'diverged' : 'write');
+    }
+    if (end === null) await this.#journaled(this.#writer.flush());
+    else this.#logs.forgetBefore(end);
   }
 
   async #write(write: Item | Removal): Promise<void> {
-    if (this.#options.journal?.hasChanged(write.key, write.ifRevision ?? null)) this.#settle(write, false);
-    else if (this.#options.dryRun) this.#settle(write, true);
+    // The entries that an earlier run has restored have changed their counter. Raising it further undoes nobody's write.
+    const isRaise = write.value !== null && isCounterStamp(write.logStamp);
+    if (!isRaise && this.#options.journal?.hasChanged(write.key, write.ifRevision ?? null))
+      this.#settle(write, 'conflict');
+    else if (this.#options.dryRun) this.#settle(write, 'applied');
     else await this.#journaled(this.#writer.add(write));
   }
 
@@ -246,10 +335,11 @@ class PrefixRestore {
     }
   }
 
-  #settle({ key, value, ifRevision }: Item | Removal, isApplied: boolean): void {
+  #settle({ key, value, ifRevision }: Item | Removal, outcome: Outcome): void {
+    const isApplied = outcome === 'applied';
     if (isApplied && ifRevision === null && !this.#options.dryRun) this.#created.push(key);
     if (isApplied) this.#counts[value === null ? 'deleted' : 'restored']++;
-    else this.#report('conflict', key);
+    else this.#report(outcome, key);
     if ((this.#counts.restored + this.#counts.deleted) % PAGE_KEYS === 0) this.#showProgress();
   }
 

@@ -54,7 +54,7 @@ export class Workload {
    * @throws QuorateError for the first key that could not be stored
    */
   async load(client: QuorateClient, signal: AbortSignal, onStored: () => void): Promise<void> {
-    const writer = new BulkWriter(client, undefined, onStored);
+    const writer = new BulkWriter(client, { onResult: onStored });
     for (let index = 0; index < this.#options.keys; index++) {
       if (signal.aborted) return;
       const value = Buffer.from(index < this.#accounts ? '0' : this.#value());

@@ -2,7 +2,7 @@
  * Leaves out the items that have expired since their export. Written with a time in the past, such an item would
  * delete a key of the same name that has been created meanwhile.
  */
-import type { Item } from './bulk-writer.ts';
+import type { Item } from './items.ts';
 
 export class ExpiredItems {
   count = 0;

@@ -3,12 +3,13 @@ import { JSONParser, TokenType } from '@streamparser/json';
 import * as z from 'zod';
 import { expiryTimeFault } from '../../api/data/expiry-time.ts';
 import { keyFields, valueFields } from '../../api/data/ops.ts';
+import { parseStamp, stampFault } from '../../api/format/log-stamp.ts';
 import { CONTENT_TYPE, MAX_EXPIRES_AT_MS, MAX_KEY_BYTES } from '../../api/limits/cluster-limits.ts';
 import { decodeText } from '../../api/text/base64.ts';
 import { parseJsonText } from '../../api/text/json.ts';
 import { decodeUtf8, decodeUtf8Stream } from '../../api/text/utf8.ts';
-import type { Item } from './bulk-writer.ts';
 import { ExportTally } from './export-marks.ts';
+import type { Item } from './items.ts';
 import type { SkippedKeys } from './skipped-keys.ts';
 
 export interface InputItem extends Item {
@@ -36,6 +37,7 @@ const lineSchema = z.strictObject({
   lease: z.string().nullish(),
   revision: z.unknown().optional(),
   version: z.unknown().optional(),
+  log_stamp: z.string().nullish(),
   export_mark: z.uint32().nullish(),
   export_end: z.object({ lines: z.int().min(1), marks: z.uint32() }).nullish(),
 });
@@ -62,8 +64,24 @@ function itemOf(fields: z.output<typeof lineSchema>, position: string): InputIte
   if (value === null) throw new Error(`${position}: value: is not valid ${encoding}`);
   if (key.length === 0) throw new Error(`${position}: key: must be 1 to ${MAX_KEY_BYTES} bytes`);
   const contentType = fields.content_type ?? null;
-  const item = { key, value, contentType, expiresInMs: expiresInMs === 0 ? 1 : expiresInMs, position };
   const expiresAtMs = fields.expires_at ?? null;
+  const logStamp = fields.log_stamp ?? undefined;
+  if (logStamp !== undefined) {
+    const stamp = parseStamp(logStamp);
+    const fault =
+      stamp === null ? 'is not a stamp' : stampFault(key, value, stamp, (expiresInMs ?? expiresAtMs) !== null);
+    if (fault !== null) throw new Error(`${position}: log_stamp: ${fault}`);
+  }
+  const revision = typeof fields.revision === 'string' ? fields.revision : undefined;
+  const item = {
+    key,
+    value,
+    contentType,
+    expiresInMs: expiresInMs === 0 ? 1 : expiresInMs,
+    position,
+    logStamp,
+    revision,
+  };
   if (expiresAtMs === null) return item;
   const fault = expiresInMs === null ? expiryTimeFault(expiresAtMs) : 'cannot be combined with expires_in';
   if (fault !== null) throw new Error(`${position}: expires_at: ${fault}`);

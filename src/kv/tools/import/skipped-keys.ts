@@ -1,7 +1,8 @@
 /** Counts the keys that an import leaves out, by reason, and keeps the first few of each. */
 import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.ts';
 
-type KeyReason = 'lease' | 'unsupported_type' | 'value_too_large' | 'key_too_long' | 'field_expiry' | 'kept_changing';
+type KeyReason =
+  'lease' | 'unsupported_type' | 'value_too_large' | 'key_too_long' | 'field_expiry' | 'kept_changing' | 'diverged';
 
 export interface SkippedGroup {
   readonly reason: KeyReason | 'database_out_of_range';

@@ -15,6 +15,8 @@ export type Change =
       readonly contentType: string | null;
       /** Unix time by the destination's clock, or 0 for never. Unlike a TTL, it stays right while the change is staged. */
       readonly expiresAtMs: number;
+      /** Set for an entry or the counter of a log. */
+      readonly logStamp?: string | undefined;
     };
 
 /** Has each key at most once. */
@@ -27,11 +29,14 @@ const MAX_PARTS = 16;
 const FULL_BYTES = 512 * 1024;
 const MAX_VALUE_BYTES = 2 * 1024 * 1024;
 const FIELDS_BYTES = 21;
+const [DELETION, PUT, STAMPED_PUT] = [0, 1, 2];
 
 const bytesOf = (change: Change): number =>
   FIELDS_BYTES +
   change.key.length +
-  (change.value === null ? 0 : change.value.length + (change.contentType?.length ?? 0));
+  (change.value === null
+    ? 0
+    : change.value.length + (change.contentType?.length ?? 0) + (change.logStamp?.length ?? 0));
 
 /**
  * Groups changes into sets, in order.
@@ -64,17 +69,19 @@ export async function* inSets(
 /**
  * Encodes a set for staging. The checksum of gzip reveals a missing part.
  *
- *   set := gzip((key:bytes32 (0:u8 | 1:u8 value:bytes32 content_type:bytes32 expires_at_ms:f64))*)
+ *   set := gzip((key:bytes32 (0:u8 | 1:u8 put | 2:u8 put log_stamp:bytes32))*)
+ *   put := value:bytes32 content_type:bytes32 expires_at_ms:f64
  */
 export function encodeSet(changes: ChangeSet): Buffer {
   const writer = new ByteWriter(changes.reduce((sum, change) => sum + bytesOf(change), 0));
   for (const change of changes) {
-    writer.bytes32(change.key).u8(Number(change.value !== null));
-    if (change.value !== null)
-      writer
-        .bytes32(change.value)
-        .bytes32(Buffer.from(change.contentType ?? ''))
-        .f64(change.expiresAtMs);
+    writer.bytes32(change.key).u8(change.value === null ? DELETION : change.logStamp ? STAMPED_PUT : PUT);
+    if (change.value === null) continue;
+    writer
+      .bytes32(change.value)
+      .bytes32(Buffer.from(change.contentType ?? ''))
+      .f64(change.expiresAtMs);
+    if (change.logStamp) writer.bytes32(Buffer.from(change.logStamp));
   }
   return gzipSync(writer.done(), { level: 1 });
 }
@@ -86,7 +93,8 @@ export function decodeSet(bytes: Buffer, prefix: Buffer): ChangeSet | null {
     const reader = new ByteReader(gunzipSync(bytes, { maxOutputLength: MAX_JSON_BODY_BYTES }));
     do {
       const key = reader.bytes32('key');
-      const value = reader.u8('kind') === 0 ? null : reader.bytes32('value');
+      const kind = reader.u8('kind');
+      const value = kind === DELETION ? null : reader.bytes32('value');
       if (value === null) changes.push({ key, value });
       else
         changes.push({
@@ -94,6 +102,7 @@ export function decodeSet(bytes: Buffer, prefix: Buffer): ChangeSet | null {
           value,
           contentType: String(reader.bytes32('type')) || null,
           expiresAtMs: reader.count('expiry'),
+          ...(kind === STAMPED_PUT && { logStamp: String(reader.bytes32('stamp')) }),
         });
     } while (reader.remaining > 0);
   } catch {

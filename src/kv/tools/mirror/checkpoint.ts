@@ -34,6 +34,8 @@ const checkpointSchema = progressSchema.extend({
   protection: z.string().nullable().default(null),
   /** The destination has taken over from the source, so no mirror may write to it. */
   promoted: z.boolean(),
+  /** The promotion has yet to raise the counters of logs, unless the destination turns out to be consistent. */
+  check_logs: z.boolean().default(false),
 });
 
 /** The fields of a checkpoint that a point changes. */
@@ -49,6 +51,7 @@ export const NEW_CHECKPOINT: Checkpoint = {
   staged: null,
   protection: null,
   promoted: false,
+  check_logs: false,
 };
 
 export function parseCheckpoint(value: Buffer): Checkpoint {
@@ -60,7 +63,7 @@ export function parseCheckpoint(value: Buffer): Checkpoint {
 }
 
 export interface MirrorStatus {
-  /** `promoting` means that `mirror promote` has yet to finish a staged point, or to make the prefix writable. */
+  /** `promoting` means that `mirror promote` has yet to finish a staged point, to check the logs, or to make the prefix writable. */
   readonly state: 'copying' | 'following' | 'promoting' | 'promoted';
   /** Whether a promotion yields the source at one instant. */
   readonly consistent: boolean;
@@ -72,8 +75,9 @@ export interface MirrorStatus {
   readonly lag_ms: number | null;
 }
 
-function stateOf({ promoted, staged, consistent, cursor, copy_from: copyFrom }: Checkpoint): MirrorStatus['state'] {
-  if (promoted) return staged === null ? 'promoted' : 'promoting';
+function stateOf(checkpoint: Checkpoint): MirrorStatus['state'] {
+  const { promoted, staged, consistent, cursor, copy_from: copyFrom, check_logs: checksLogs } = checkpoint;
+  if (promoted) return staged === null && !checksLogs ? 'promoted' : 'promoting';
   return consistent || (cursor && copyFrom === null) ? 'following' : 'copying';
 }
 

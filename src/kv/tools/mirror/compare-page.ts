@@ -6,6 +6,7 @@ import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.ts';
 import type { ListedKey, ListedPage, QuorateClient } from '../../client/index.ts';
 import type { Change } from './change-set.ts';
 import { fromSource } from './error-origin.ts';
+import type { MirroredLogs } from './mirrored-logs.ts';
 
 const PAGE_KEYS = 1_000;
 /** The two pages are read at different times, and expiries arrive as remaining durations. */
@@ -39,6 +40,7 @@ export async function comparePage(
   { source, destination, prefix }: { source: QuorateClient; destination: QuorateClient; prefix: Buffer },
   start: Buffer,
   nowMs: () => number,
+  logs: MirroredLogs,
 ): Promise<{ readonly changes: readonly Change[]; readonly next: Buffer | null; readonly leased: number }> {
   const reading = firstPage(source, prefix, start).then((page) => ({ ...page, readMs: nowMs() }), fromSource);
   const pages = await Promise.all([reading, firstPage(destination, prefix, start)]);
@@ -55,9 +57,12 @@ export async function comparePage(
   const changes: Change[] = [];
   for (const [name, item] of originals) {
     const expiresAtMs = item.expiresInMs === null ? 0 : pages[0].readMs + item.expiresInMs;
-    if (!isCopyOf(item, copies.get(name))) changes.push({ ...item, value: item.value!, expiresAtMs });
+    const copy = copies.get(name);
+    const isCopied = isCopyOf(item, copy) && logs.haveSameStamp(item, copy!);
+    changes.push(...logs.changesFor({ ...item, value: item.value!, expiresAtMs }, item.revision, isCopied));
   }
-  for (const [name, { key }] of copies) if (!originals.has(name)) changes.push({ key, value: null });
+  for (const [name, { key }] of copies)
+    if (!originals.has(name)) changes.push(...logs.changesFor({ key, value: null }));
   return { changes, next: last === undefined ? null : keyAfter(last), leased: leased.length };
 }
 

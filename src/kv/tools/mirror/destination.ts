@@ -19,6 +19,7 @@ import {
   readMirrors,
   selectMirrors,
 } from './checkpoint.ts';
+import { laggingCounters } from './mirrored-logs.ts';
 import { changeProtection, protectionOf, readProtections } from './protection.ts';
 
 /** With the checkpoint, a transaction of this many keys has no limit on the size of the values that it replaces. */
@@ -74,7 +75,11 @@ export class Destination {
       if (change.value === null) txn.delete(change.key);
       else {
         const expiresAt = Math.min(change.expiresAtMs, MAX_EXPIRES_AT_MS) || undefined;
-        txn.put(change.key, change.value, { contentType: change.contentType ?? undefined, expiresAt });
+        txn.put(change.key, change.value, {
+          contentType: change.contentType ?? undefined,
+          expiresAt,
+          logStamp: change.logStamp,
+        });
       }
     }
     // The checkpoint reveals the outcome, so an idempotency record would only cost space.
@@ -193,16 +198,27 @@ export class Destination {
       // A busy mirror would win every race for the checkpoint. A new revision makes its next write fail, and it then waits.
       await this.#client.touch(this.#key, 'none');
       await this.load();
-      await this.commit([], { promoted: true });
+      const { consistent, staged } = this.checkpoint;
+      await this.commit([], { promoted: true, check_logs: !consistent || staged !== null });
     }
     await this.discardIncomplete();
     await this.applyStaged();
+    if (this.checkpoint.check_logs) await this.#raiseCounters();
     const seen = await readProtections(this.#client);
     // A reset and a new mirror may have followed, whose protection must stay.
     await this.load();
     if (!this.checkpoint.promoted) throw new Conflict();
     if (seen.supported && (await changeProtection(this.#client, this.#prefix, false, seen)) === null)
       throw new Conflict();
+  }
+
+  async #raiseCounters(): Promise<void> {
+    if (!this.checkpoint.consistent) {
+      for await (const counters of laggingCounters(this.#client, this.#prefix))
+        for (let at = 0; at < counters.length; at += NARROW_KEYS)
+          await this.commit(counters.slice(at, at + NARROW_KEYS), {});
+    }
+    await this.commit([], { check_logs: false });
   }
 }
 

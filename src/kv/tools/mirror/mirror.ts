@@ -18,15 +18,23 @@ import { type MirrorStatus, requireNoOverlap, statusOf } from './checkpoint.ts';
 import { comparePage } from './compare-page.ts';
 import { Destination } from './destination.ts';
 import { fromSource, originOf } from './error-origin.ts';
+import { MirroredLogs, requireWholeLogs } from './mirrored-logs.ts';
 import { pointChanges } from './point-changes.ts';
 
 /** Each cut pauses the source's writes briefly, so a shorter interval would show in their latency. */
 const POINT_INTERVAL_MS = 2_000;
 /**
  * `not_found` means that a node has lost its view of the cut, `lock_held` that a client of the destination still holds a
- * lock with the name of a mirrored key, and `read_only` that a node has yet to learn of the upgrade to level 6.
+ * lock with the name of a mirrored key, and the others that a node has yet to learn of the upgrade to level 6.
  */
-const TEMPORARY_REJECTIONS = ['not_found', 'cursor_expired', 'lock_held', 'read_only'] as const;
+const TEMPORARY_REJECTIONS = [
+  'not_found',
+  'cursor_expired',
+  'lock_held',
+  'read_only',
+  'log_protected',
+  'upgrade_required',
+] as const;
 const RETRY_MS = 1_000;
 const REPEAT_WARNING_MS = 60_000;
 /** A reading of the destination's clock is repeated if it takes longer than this. */
@@ -54,6 +62,7 @@ export interface MirrorOptions {
 export class Mirror {
   readonly #options: MirrorOptions;
   readonly #destination: Destination;
+  #logs!: MirroredLogs;
   #leased = 0;
   #sourceId: string | null = null;
   #hasConnected = false;
@@ -113,12 +122,15 @@ export class Mirror {
     // A process with the wrong source or token must not displace one that works.
     if (this.#sourceId === null) {
       await source.listPage({ prefix, keysOnly: true, pageSize: 1, atomic: false }).catch(explainDenial);
+      await requireWholeLogs(source, prefix);
       const pinned = await this.#cut(signal);
       await pinned.release();
       this.#sourceId = pinned.cut.cluster_id;
     }
     if (!(await destination.load())) await this.#requireUnused();
     this.#hasConnected = true;
+    // What the last attempt has read from the source may not have reached the destination.
+    this.#forgetLogs();
     const { promoted, owner } = destination.checkpoint;
     if (promoted) throw new Error('the destination has been promoted and may have newer writes; stop this mirror');
     if (this.#wasOwner && owner !== null && owner !== id)
@@ -130,6 +142,11 @@ export class Mirror {
     await destination.applyStaged();
     await this.#requireTwoClusters();
     this.#valueBytes = (await this.#options.destination.admin.request('GET /v1/limits', {})).value_bytes;
+  }
+
+  #forgetLogs(): void {
+    // The prefix is read-only from feature level 6, which also brings stamps. Each such upgrade starts a full copy.
+    this.#logs = new MirroredLogs(this.#options.prefix, this.#destination.checkpoint.protection !== null);
   }
 
   /** Otherwise, swapping the two clusters on the command line would delete the source's data. */
@@ -231,7 +248,13 @@ export class Mirror {
       consistent,
       complete_until_ms: consistent ? startMs : earlierMs,
     };
-    const changes = pointChanges(pinned, { prefix, since, cutMs: this.#nowMs(), onLeased: () => this.#leased++ });
+    const changes = pointChanges(pinned, {
+      prefix,
+      since,
+      cutMs: this.#nowMs(),
+      logs: this.#logs,
+      onLeased: () => this.#leased++,
+    });
     try {
       await this.#destination.receive(inSets(changes, this.#valueBytes), progress, this.#valueBytes);
       return true;
@@ -249,6 +272,7 @@ export class Mirror {
     await this.#destination.discardIncomplete();
     const copy = { positions, protection, consistent: false, copy_from: prefix.toString('base64') };
     await this.#destination.commit([], copy);
+    this.#forgetLogs();
   }
 
   /** Continues the full copy for one interval. */
@@ -259,7 +283,7 @@ export class Mirror {
     while (destination.checkpoint.copy_from !== null && clock.monotonicMs() < endMs) {
       signal.throwIfAborted();
       const start = Buffer.from(destination.checkpoint.copy_from, 'base64');
-      const { changes, next, leased } = await comparePage(this.#options, start, this.#nowMs);
+      const { changes, next, leased } = await comparePage(this.#options, start, this.#nowMs, this.#logs);
       this.#leased += leased;
       for await (const set of inSets(changes, this.#valueBytes)) await destination.apply(set);
       await destination.commit([], { copy_from: next?.toString('base64') ?? null });

@@ -3,6 +3,7 @@ import { crc32c } from 'node:zlib';
 import { hasPrefix } from '../../api/data/key-range.ts';
 import { isMirrorKey } from '../../api/data/mirror-keys.ts';
 import { splitRecords } from '../../api/format/backup-page.ts';
+import { formatStamp } from '../../api/format/log-stamp.ts';
 import {
   decodePageRecord,
   keyOfPageRecord,
@@ -14,6 +15,7 @@ import type { PinnedCut } from '../backup/create-backup.ts';
 import { changedRecords } from '../backup/points/changes.ts';
 import type { Change } from './change-set.ts';
 import { fromSource } from './error-origin.ts';
+import type { MirroredLogs } from './mirrored-logs.ts';
 
 /** The memory for the revisions of a point's keys, and an estimate of what each takes besides its name. */
 const MAX_INDEX_BYTES = 128 * 1024 * 1024;
@@ -56,6 +58,7 @@ interface PointOptions {
   /** The Unix time of the cut by the destination's clock. */
   readonly cutMs: number;
   readonly onLeased: () => void;
+  readonly logs: MirroredLogs;
 }
 
 /**
@@ -64,7 +67,7 @@ interface PointOptions {
  */
 export async function* pointChanges(
   pinned: PinnedCut,
-  { prefix, since, cutMs, onLeased }: PointOptions,
+  { prefix, since, cutMs, onLeased, logs }: PointOptions,
 ): AsyncGenerator<Change> {
   async function* read() {
     try {
@@ -85,12 +88,17 @@ export async function* pointChanges(
     if (stored?.lease) onLeased();
     // A key with a lease counts as absent. Without the lease it would be permanent, and with a TTL it would expire while
     // the original lives, because renewals are not in the history.
-    if (stored === null || stored.lease) yield { key: item.key, value: null };
+    if (stored === null || stored.lease) yield* logs.changesFor({ key: item.key, value: null });
     else {
-      const { value, contentType, expiresMs } = stored;
+      const { value, contentType, expiresMs, stamp, revision } = stored;
       const remainingMs = expiresMs - pinned.cut.cluster_time_ms;
-      if (expiresMs !== 0 && remainingMs <= 0) yield { key: item.key, value: null };
-      else yield { key: item.key, value, contentType, expiresAtMs: expiresMs && cutMs + remainingMs };
+      const fields = {
+        contentType,
+        expiresAtMs: expiresMs && cutMs + remainingMs,
+        logStamp: stamp && formatStamp(stamp),
+      };
+      if (expiresMs !== 0 && remainingMs <= 0) yield* logs.changesFor({ key: item.key, value: null });
+      else yield* logs.changesFor({ key: item.key, value, ...fields }, String(revision));
     }
   }
 }

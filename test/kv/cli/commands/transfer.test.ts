@@ -215,3 +215,27 @@ describe('export', () => {
     expect(await importFrom('file', out)).toMatchObject({ exit: 1, err: expect.stringContaining('may be incomplete') });
   });
 });
+
+test.each([
+  ['1', 'entry:0:0:0'],
+  ['2', undefined],
+])('stamps the entries of level 5 under LOG/ if the counter has their revision: %s', async (revision, stamp) => {
+  const item = (key: string) => ({ key, key_encoding: 'utf8', value: '1', encoding: 'utf8', ...WRITTEN });
+  const pages = [[item('{a}/00000000000000000001')], [{ ...item('{a}'), revision }]];
+  const reply = ({ target }: RecordedRequest): FakeReply =>
+    target.startsWith('/v1/kv?')
+      ? json(200, { items: pages.shift(), more: false })
+      : { status: 200, body: '1', headers: { ETag: '"1"', 'X-Quorate-Version': '1', 'X-Quorate-Shard': 's1' } };
+  const { out, err } = await runAgainst(reply, ['export', '{a}/']);
+  expect(err).toBe('');
+  expect(JSON.parse(out).log_stamp).toBe(stamp);
+});
+
+test('rejects a line whose stamp does not fit its key', async () => {
+  const line = JSON.stringify({ key: 'a', value: '1', log_stamp: 'entry:1:2:3' });
+  expect(await importFrom('file', line)).toMatchObject({
+    exit: 1,
+    stored: [],
+    err: expect.stringContaining('line 1: log_stamp'),
+  });
+});

@@ -22,8 +22,24 @@ describe('JSON lines', () => {
   it('accepts a byte order mark, CRLF, blank lines and a missing last newline', async () => {
     const last = { key: '/w==', key_encoding: 'base64', value: '', content_type: 'a/b', expires_in: 5, revision: '7' };
     expect(await read(`\ufeff{"key":"é","value":"\u2028"}\r\n\n${JSON.stringify(last)}`)).toEqual([
-      { key: Buffer.from('é'), value: Buffer.from('\u2028'), contentType: null, expiresInMs: null, position: 'line 1' },
-      { key: Buffer.of(0xff), value: Buffer.of(), contentType: 'a/b', expiresInMs: 5, position: 'line 3' },
+      {
+        key: Buffer.from('é'),
+        value: Buffer.from('\u2028'),
+        contentType: null,
+        expiresInMs: null,
+        position: 'line 1',
+        logStamp: undefined,
+        revision: undefined,
+      },
+      {
+        key: Buffer.of(0xff),
+        value: Buffer.of(),
+        contentType: 'a/b',
+        expiresInMs: 5,
+        position: 'line 3',
+        logStamp: undefined,
+        revision: '7',
+      },
     ]);
   });
 

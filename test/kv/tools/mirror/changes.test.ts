@@ -35,3 +35,10 @@ it('names a value that the destination would reject', async () => {
     `"a/1" has 2 bytes, but the destination's limits.value_bytes is 1`,
   );
 });
+
+it('decodes the stamps of a staged set, and a set of release 0.7.0', () => {
+  const changes = [{ ...PUT, logStamp: 'entry:1:2:3' }, PUT];
+  expect(decodeSet(encodeSet(changes), Buffer.alloc(0))).toEqual(changes);
+  const released = Buffer.from('H4sIAAAAAAAEA2NmYGBI1DdkZGJgYGD4zwzmJYHYDAwiDhCuEQMATp0nYSUAAAA=', 'base64');
+  expect(decodeSet(released, Buffer.alloc(0))).toEqual([PUT, { key: Buffer.from('a/2'), value: null }]);
+});

@@ -15,7 +15,7 @@ import type { GlobalOptions } from '../../args/options.ts';
 import { confirmChange } from '../../common/confirm.ts';
 import { CliError } from '../../common/errors.ts';
 import { printWithLists, SpooledList } from '../../common/long-lists.ts';
-import { info, print, warn } from '../../common/output.ts';
+import { info, print, printAndFail, warn } from '../../common/output.ts';
 import { keyFields, keyLines, plural, printable, scopeText } from '../../render/format.ts';
 import { withStatus } from '../../render/progress-line.ts';
 import { withClient } from '../with-client.ts';
@@ -38,6 +38,7 @@ function summaryOf({ dryRun, exact }: Arguments, counts: PrefixCounts, created: 
   const parts = [`${restored} ${plural(counts.restored, 'key')} as of ${created}`];
   if (exact) parts.push(`${deleted} ${plural(counts.deleted, 'key')}`);
   if (counts.kept > 0) parts.push(`${kept} ${plural(counts.kept, 'existing key')}`);
+  if (counts.diverged > 0) parts.push(`${skipped} ${plural(counts.diverged, 'key')} of logs that differ`);
   if (counts.expired > 0) parts.push(`${skipped} ${plural(counts.expired, 'expired key')}`);
   if (counts.leased > 0) parts.push(`${skipped} ${plural(counts.leased, 'key')} with a lease`);
   if (counts.conflict > 0) parts.push(`${skipped} ${plural(counts.conflict, 'key')} that changed meanwhile`);
@@ -51,7 +52,8 @@ function findingLines(args: Arguments, counts: PrefixCounts, samples: Map<Findin
   const titles: [Finding, string][] = [
     ['missing', `missing${when}`],
     ...(keepExisting ? [] : [['changed', `changed${when}`] as [Finding, string]]),
-    ['kept', `changed, but kept because of ${keepExisting ? '--keep-existing' : 'later entries of its log'}`],
+    ['kept', `kept because ${keepExisting ? 'of --keep-existing, or because ' : ''}a log never goes back`],
+    ['diverged', 'skipped because the cluster has other entries in a log of that name'],
     ['added', exact ? `added${when || ' since'}` : 'added since, and kept without --exact'],
     ['expired', "skipped because the backup's value has expired"],
     ['leased', 'skipped because of a lease, then or now'],
@@ -140,11 +142,14 @@ export async function restorePart(args: Arguments, chosen: Chosen, selection: Se
     if (exact || (dryRun && counts.added > 0)) warn(problem);
     else throw new CliError(problem + (counts.added > 0 ? '; --exact deletes what was added since' : ''));
   }
-  const { restored, deleted, unchanged, kept, expired, leased, conflict } = counts;
-  const fields = { dry_run: dryRun, created, restored, deleted, unchanged, kept, expired, leased, conflict };
-  if (output !== 'table') return printWithLists(output, fields, { ...differences, skipped });
-  await print(output, fields, ({ green, yellow }) => {
-    const summary = (conflict + kept > 0 ? yellow : green)(summaryOf(args, counts, created));
-    return [summary, ...findingLines(args, counts, samples)].join('\n');
+  const { restored, deleted, unchanged, kept, diverged, expired, leased, conflict } = counts;
+  const fields = { dry_run: dryRun, created, restored, deleted, unchanged, kept, diverged, expired, leased, conflict };
+  const problem = `${plural(diverged, 'key')} cannot be restored, because a log never uses a position twice; to read such a log, restore the backup into an empty cluster`;
+  await printAndFail(diverged === 0 ? null : new CliError(problem), () => {
+    if (output !== 'table') return printWithLists(output, fields, { ...differences, skipped });
+    return print(output, fields, ({ green, yellow }) => {
+      const summary = (conflict + kept + diverged > 0 ? yellow : green)(summaryOf(args, counts, created));
+      return [summary, ...findingLines(args, counts, samples)].join('\n');
+    });
   });
 }

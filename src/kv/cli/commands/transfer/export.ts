@@ -1,12 +1,14 @@
 /** `quorate export`: writes keys to stdout as JSON lines. */
 
 import type { Argv } from 'yargs';
+import { logOf } from '../../../api/data/log-keys.ts';
 import { isMirrorKey } from '../../../api/data/mirror-keys.ts';
 import { MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.ts';
 import type { ListedKey, QuorateClient } from '../../../client/index.ts';
 import { readClockOffset } from '../../../tools/cluster-time.ts';
 import { ExportTally, markOf } from '../../../tools/import/export-marks.ts';
-import { LateEntries } from '../../../tools/log-counters.ts';
+import { nullIfDenied, readLogEnd, UNTIMED_ENTRY } from '../../../tools/logs/counters.ts';
+import { LateEntries } from '../../../tools/logs/unstamped-logs.ts';
 import { booleanOption, ENC_OPTION, type GlobalOptions } from '../../args/options.ts';
 import { parseKey } from '../../args/values.ts';
 import { warn, write } from '../../common/output.ts';
@@ -21,6 +23,24 @@ interface Line {
   export_mark?: number;
 }
 
+const lineOf = (item: ListedKey) => Object.assign(itemFields(item), { log_stamp: item.logStamp });
+
+/**
+ * With a prefix such as `LOG/`, an export has entries without their counter, and an import needs their stamps to create
+ * that counter. Returns a function that adds the stamps which entries from below feature level 6 lack.
+ */
+function withEntryStamps(client: QuorateClient, prefix: Uint8Array) {
+  let isLog: boolean | undefined;
+  return async (items: ListedKey[]): Promise<ListedKey[]> => {
+    const lacksStamp = ({ key, logStamp }: ListedKey): boolean =>
+      logStamp === undefined && (logOf(key)?.length ?? prefix.length) < prefix.length;
+    const entry = items.find(lacksStamp);
+    if (entry === undefined) return items;
+    isLog ??= (await readLogEnd(client, logOf(entry.key)!).catch(nullIfDenied)) !== null;
+    return items.map((item) => (isLog && lacksStamp(item) ? { ...item, logStamp: UNTIMED_ENTRY } : item));
+  };
+}
+
 /** Returns a formatter for pages that have just been read, which replaces their TTLs by times on the cluster's clock. */
 function withExpiryTimes(client: QuorateClient): (items: readonly ListedKey[]) => Promise<Line[]> {
   let offsetMs: number | undefined;
@@ -29,9 +49,9 @@ function withExpiryTimes(client: QuorateClient): (items: readonly ListedKey[]) =
     if (items.some(({ expiresInMs }) => expiresInMs !== null))
       offsetMs ??= (await readClockOffset(client, () => performance.now())).minMs;
     return items.map((item) => {
-      if (item.expiresInMs === null) return itemFields(item);
+      if (item.expiresInMs === null) return lineOf(item);
       const expiresAtMs = Math.min(Math.ceil(offsetMs! + readMs + item.expiresInMs), MAX_EXPIRES_AT_MS);
-      return { ...itemFields({ ...item, expiresInMs: null }), expires_at: expiresAtMs };
+      return { ...lineOf({ ...item, expiresInMs: null }), expires_at: expiresAtMs };
     });
   };
 }
@@ -86,12 +106,13 @@ export const exportCommand = (yargs: Argv<GlobalOptions>) =>
           withClient(args, async (client) => {
             const format = args.absoluteExpiry ? withExpiryTimes(client) : null;
             const late = new LateEntries(client, Buffer.from(prefix));
+            const stamped = withEntryStamps(client, Buffer.from(prefix));
             for await (const page of client.listPages({ prefix, pageSize: PAGE_SIZE, atomic: false })) {
-              const items = (await late.omitFrom(page)).filter(
-                ({ key, lease }) => lease === undefined && !isMirrorKey(key),
+              const items = await stamped(
+                (await late.omitFrom(page)).filter(({ key, lease }) => lease === undefined && !isMirrorKey(key)),
               );
               leased += page.filter(({ lease }) => lease !== undefined).length;
-              await add(format === null ? items.map(itemFields) : await format(items));
+              await add(format === null ? items.map(lineOf) : await format(items));
               exported += items.length;
               report?.(exported);
             }

@@ -11,7 +11,7 @@ import type { InputItem } from '../../../tools/import/import-formats.ts';
 import type { RedisConnection, RedisSource } from '../../../tools/import/redis-connection.ts';
 import type { Destination } from '../../../tools/import/redis-reader.ts';
 import { SkippedKeys } from '../../../tools/import/skipped-keys.ts';
-import { rewindingWrites } from '../../../tools/log-counters.ts';
+import { rewindingWrites } from '../../../tools/logs/unstamped-logs.ts';
 import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.ts';
 import { REDIS_SOURCE_OPTIONS, redisSource } from '../../args/redis-source.ts';
 import { confirmChange } from '../../common/confirm.ts';
@@ -35,16 +35,18 @@ async function store(
   client: QuorateClient,
   limits: DestinationLimits,
   items: AsyncIterable<InputItem>,
+  skipped: SkippedKeys,
 ): Promise<number> {
-  const writer = new BulkWriter<InputItem>(client, (error, item) =>
-    reworded(error, (line) => `${item.position}: ${line}`),
-  );
   let longerLogs = 0;
-  writer.omit = async (window) => {
-    const counters = await rewindingWrites(client, window);
-    longerLogs += counters.size;
-    return counters;
-  };
+  const writer = new BulkWriter<InputItem>(client, {
+    protectsLogs: limits.protectsLogs,
+    errorOf: (error, item) => reworded(error, (line) => `${item.position}: ${line}`),
+    omit: (window) => rewindingWrites(client, window),
+    onResult({ key }, outcome) {
+      if (outcome === 'kept') longerLogs++;
+      if (outcome === 'diverged') skipped.add(outcome, key);
+    },
+  });
   const imported = () => `${plural(writer.written, 'key')} imported`;
   const progress = await progressLine(null);
   try {
@@ -90,12 +92,16 @@ function report(
   if (warning !== null) warn(warning);
   // A dry run only assumes the limit of values, and the cluster's may be higher.
   const lost = groups
-    .filter(({ reason }) => reason !== 'lease' && !(dryRun && reason === 'value_too_large'))
+    .filter(({ reason }) => reason !== 'lease' && reason !== 'diverged' && !(dryRun && reason === 'value_too_large'))
     .reduce((sum, group) => sum + group.keys, 0);
   const problem = `the import ${dryRun ? 'would leave' : 'left'} out ${plural(lost, 'key')}; to accept that, add --skip-unsupported`;
   const summary = `${dryRun ? 'would import' : 'imported'} ${plural(keys, 'key')}`;
   if (expired > 0) lines.unshift(`left out ${plural(expired, 'expired key')}`);
-  return printAndFail(lost === 0 || flags.skipUnsupported ? null : new CliError(problem), () =>
+  const diverged = groups.find(({ reason }) => reason === 'diverged');
+  const failure = diverged
+    ? `the import left out ${plural(diverged.keys, 'key')} of logs that differ in the cluster; import such a log under another name`
+    : lost > 0 && !flags.skipUnsupported && problem;
+  return printAndFail(failure ? new CliError(failure) : null, () =>
     print(flags.output, { keys, dry_run: dryRun, expired, ...fields }, () => [summary, ...lines].join('\n')),
   );
 }
@@ -117,10 +123,14 @@ async function importRedis(flags: ImportFlags, source: RedisSource): Promise<voi
   const { RedisConnection } = await import('../../../tools/import/redis-connection.ts');
   const { RedisReader } = await import('../../../tools/import/redis-reader.ts');
   const connection = await RedisConnection.open(source);
-  const copy = async (destination: Destination, consume: typeof count): Promise<void> => {
+  const copy = async (
+    destination: Destination,
+    consume: (items: AsyncIterable<InputItem>, skipped: SkippedKeys) => Promise<number>,
+  ): Promise<void> => {
     const skipped = new SkippedKeys();
     const keys = await consume(
       new RedisReader(connection, destination, skipped).read(source.database, warn, source.isClusterNode),
+      skipped,
     );
     await report(flags, keys, skipped, destination.valueBytes);
   };
@@ -131,7 +141,7 @@ async function importRedis(flags: ImportFlags, source: RedisSource): Promise<voi
         await confirmChange(client, flags.yes, async () => changeText(await redisKeysText(connection, source)));
         const limits = await DestinationLimits.read(client);
         const destination = { valueBytes: limits.valueBytes, nowMs: () => readClusterTime(client) };
-        await copy(destination, (items) => store(client, limits, items));
+        await copy(destination, (items, skipped) => store(client, limits, items, skipped));
       });
   } finally {
     connection.close();
@@ -156,7 +166,7 @@ async function importFrom(input: ImportInput, flags: ImportFlags & InputFlags): 
     // Keys that are typed on the terminal would be taken for the answer.
     await confirmChange(client, flags.yes || input.file === '-', () => changeText(`${amount} from ${input.file}`));
     const expired = new ExpiredItems(() => readClusterTime(client));
-    const stored = await store(client, limits, expired.omitFrom(items));
+    const stored = await store(client, limits, expired.omitFrom(items), skipped);
     await report(flags, stored, skipped, limits.valueBytes, expired.count);
   });
 }

@@ -1,7 +1,7 @@
 /** Which keys an export takes for entries that were appended after it had read their counter. */
 import { expect, it } from 'vitest';
 import type { ListedKey, QuorateClient } from '../../../src/kv/client/index.ts';
-import { LateEntries } from '../../../src/kv/tools/log-counters.ts';
+import { LateEntries } from '../../../src/kv/tools/logs/unstamped-logs.ts';
 
 const item = (key: string, value: string, revision: number) =>
   ({ key: Buffer.from(key), value: Buffer.from(value), revision: String(revision) }) as ListedKey;

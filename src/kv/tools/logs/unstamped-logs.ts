@@ -1,38 +1,29 @@
 /**
- * Keeps a log's counter and its entries in agreement in the tools that copy keys one by one. If an entry lay beyond the
- * counter, every append to the log would fail with `conflict`. Nothing marks a key as a log, so it is recognized by its
- * name, its value and its entries.
+ * Keeps the counter and the entries in agreement for logs without stamps, which no shard may be protecting. If an entry
+ * lay beyond the counter, every append would fail with `conflict`. Such a log is recognized by its name, its value and its
+ * entries.
  */
-import { parseInt64 } from '../api/data/counter.ts';
-import { hasPrefix } from '../api/data/key-range.ts';
-import { entryKey, logNameFault, logOf, positionOf } from '../api/data/log-keys.ts';
-import { hasCode } from '../client/errors.ts';
-import type { ListedKey, QuorateClient } from '../client/index.ts';
-
-const MAX_COUNTER_BYTES = 19;
+import { hasPrefix } from '../../api/data/key-range.ts';
+import { entryKey, logOf, positionOf } from '../../api/data/log-keys.ts';
+import { hasCode } from '../../client/errors.ts';
+import type { ListedKey, QuorateClient } from '../../client/index.ts';
+import { counterOf, readCounters } from './counters.ts';
 
 interface Pair {
   readonly key: Buffer;
   readonly value: Buffer | null;
 }
 
-/** Returns the last position, or null if the key cannot be the counter of a log. */
-function counterOf({ key, value }: Pair): bigint | null {
-  if (value === null || value.length > MAX_COUNTER_BYTES || logNameFault(key) !== null) return null;
-  const count = parseInt64(value.toString('latin1'));
-  return count !== null && count >= 0n ? count : null;
-}
-
 /** Returns the writes that would set the counter of a log back, below an entry that the cluster has. */
 export async function rewindingWrites<T extends Pair>(client: QuorateClient, writes: readonly T[]): Promise<Set<T>> {
   const candidates = writes.filter((write) => counterOf(write) !== null);
   const found = new Set<T>();
-  if (candidates.length === 0) return found;
-  const results = await client.batch(candidates.map(({ key }) => ({ op: 'get', key }) as const));
+  const counters = await readCounters(
+    client,
+    candidates.map(({ key }) => key),
+  );
   for (const [i, write] of candidates.entries()) {
-    const result = results[i]!;
-    if (result.status === 'rejected') throw result.reason;
-    const [saved, live] = [counterOf(write)!, counterOf({ key: write.key, value: result.value?.value ?? null })];
+    const [saved, live] = [counterOf(write)!, counters[i]!.last];
     if (live !== null && live > saved && (await hasEntry(client, write.key, saved + 1n, live))) found.add(write);
   }
   return found;
@@ -60,7 +51,8 @@ interface ListedCounter {
 
 /**
  * Finds the entries that were appended while a list was running. A counter sorts before its entries, so it is listed
- * first, and does not include the entries that are appended before the list reaches them.
+ * first, and does not include the entries that are appended before the list reaches them. An entry with a
+ * stamp is never late, because its copy raises the counter.
  */
 export class LateEntries {
   readonly #client: QuorateClient;
@@ -78,7 +70,7 @@ export class LateEntries {
   async omitFrom(page: readonly ListedKey[]): Promise<ListedKey[]> {
     const kept: ListedKey[] = [];
     for (const item of page) {
-      const counter = this.#counterBelow(item);
+      const counter = item.logStamp === undefined ? this.#counterBelow(item) : null;
       if (counter === null || !(await this.#isCounted(counter, item))) kept.push(item);
       const position = counterOf(item);
       if (position !== null)
