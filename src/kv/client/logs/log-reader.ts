@@ -60,16 +60,18 @@ export class LogReader {
         if (!this.#moved.aborted) return page;
       } catch (error) {
         if (!(error instanceof QuorateError)) throw error;
+        if (this.#moved?.aborted) break;
         if (error.code === 'log_truncated') throw new LogTruncated(error.detail, error.problem.resumeAfter!);
         if (!follow || this.#moved === undefined || !isTransient(error)) throw error;
         if (error.problem.reason === 'watch_limit') await this.#poll(error);
         // The wait has used up the time for retries, so only the failure of the next request shows an outage.
         else if (waitMs === 0 && failures++ === 0) onStale?.(error);
       }
-      // The entries from before feature level 6 have no times, so their cursors would not reveal a restored backup.
-      if (this.#moved.aborted) throw clusterReplaced();
+      if (this.#moved.aborted) break;
       if (failures > 0) await sleep(clock, backoffMs(failures - 1, random), signal);
     }
+    // The entries from before feature level 6 have no times, so their cursors would not reveal a restored backup.
+    throw clusterReplaced();
   }
 
   async #poll(rejection: QuorateError): Promise<void> {
