@@ -56,7 +56,11 @@ test('stops at the entry whose handler or whose write fails, and continues there
     await expect(log.consume('sum', failing)).rejects.toThrow('poison');
     expect([await sumOf(client), (await log.info()).consumers]).toEqual([6, [{ name: 'sum', position: '3', lag: 7 }]]);
     const bounded: EntryHandler = ({ value }, tx) => tx.incr('sum', Number(`${value}`), { max: total(7) });
-    await expect(log.consume('sum', bounded)).rejects.toMatchObject({ code: 'out_of_range' });
+    await expect(log.consume('sum', bounded)).rejects.toMatchObject({
+      code: 'out_of_range',
+      key: 'sum',
+      detail: expect.stringContaining('entry 8'),
+    });
     expect(await sumOf(client)).toBe(total(7));
     await log.consumeJson<number>('sum', ({ value }, tx) => tx.incr('sum', value), ONCE);
     expect(await sumOf(client)).toBe(total(10));

@@ -167,3 +167,11 @@ test('refuses Redis commands on a log, and flushes everything but its counter', 
   expect(await redis.call('flushdb')).toEqual(error(/counter of a log/));
   expect(await cluster.settle(keysOf(client, 'redis/'))).toEqual([`redis/0/${LOG}`]);
 });
+
+test('deletes entries that have no counter, which block appends', () =>
+  simulate(async ({ client }) => {
+    for (const position of [1, 2]) await client.put(entry(position), '');
+    await expect(client.log(LOG).append('')).rejects.toMatchObject({ code: 'conflict' });
+    expect([await client.log(LOG).trim(9), await client.log(LOG).delete()]).toEqual([0, 2]);
+    expect(await client.log(LOG).append('')).toMatchObject({ position: '1' });
+  }));

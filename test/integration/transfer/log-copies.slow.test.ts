@@ -37,6 +37,19 @@ const TOOLS: Record<string, (scene: Scene, prefix?: string) => Promise<Copy>> = 
 const CLEAN = { kept: 0, diverged: 0 };
 
 describe.each(Object.entries(TOOLS))('%s', (tool, save) => {
+  slowScenario('does not set a consumer back', async (scene) => {
+    const { source } = scene;
+    const consume = () => source.log(LOG).consume('c', (_, tx) => tx.incr('count'), { follow: false });
+    await append(scene, source, 'abc');
+    await consume();
+    const copy = await save(scene, LOG);
+    await append(scene, source, 'def');
+    await consume();
+    await copy(source);
+    await consume();
+    expect((await source.getJson('count'))?.value).toBe(6);
+  });
+
   for (const [release, level] of Object.entries({ 'level 6': {}, 'level 5': OLD })) {
     slowScenario(
       `copies a log of ${release} to a new name, and over itself when it is longer or deleted`,
@@ -264,4 +277,19 @@ slowScenario('restores one key of a log, and raises a counter despite --keep-exi
   });
   expect(await nextPosition(destination)).toBe(4);
   expect(await restoreInto(scene, destination, backup, '', key(LOG))).toMatchObject({ kept: 1 });
+});
+
+slowScenario('keeps the consumers in an exact restore, unless the prefix names them', async (scene) => {
+  const { source } = scene;
+  const log = source.log(LOG);
+  const positions = async () => (await log.info()).consumers.map(({ name, position }) => name + position);
+  await append(scene, source, 'a');
+  await log.consume('old', () => {}, { follow: false });
+  const backup = await backUp(scene, source);
+  await append(scene, source, 'b');
+  for (const name of ['new', 'old']) await log.consume(name, () => {}, { follow: false });
+  await restoreInto(scene, source, backup, LOG, { exact: true });
+  expect(await positions()).toEqual(['new2', 'old2']);
+  await restoreInto(scene, source, backup, `${LOG}/.consumers/`, { exact: true });
+  expect(await positions()).toEqual(['old1']);
 });

@@ -147,7 +147,9 @@ export class Consumer {
           await sleep(clock, backoffMs(failures++, random), signal);
         } else if (index === null) {
           // The commit has failed because of one of the entries, or because of their number.
-          if (batch.length === 1 || !(error instanceof QuorateError)) throw error;
+          if (!(error instanceof QuorateError)) throw error;
+          const detail = `the writes for entry ${batch[0]!.position} were refused: ${error.detail}`;
+          if (batch.length === 1) throw new QuorateError({ ...error.problem, detail });
           size = batch.length >> 1;
         } else if (index > 0 && mayNeedFewer(error)) {
           size = index;

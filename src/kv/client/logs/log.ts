@@ -190,7 +190,7 @@ export class Log {
     checkType('name', name, STRING);
     if (name === '' || name.includes('/') || !name.isWellFormed())
       throw clientError('invalid_argument', `the name of a consumer must be a text without a slash, not "${name}"`);
-    return checkedKey(consumerKey(this.#name, name), "the consumer's key");
+    return checkedKey(consumerKey(this.#name, name), "consumer's key");
   }
 
   #entries<T>(

@@ -6,6 +6,8 @@ import { LogLists, type LogListsOptions } from './log-lists.ts';
 
 type Options = LogListsOptions & Pick<KvService, 'batch'>;
 
+const END_OF_POSITIONS = 2n ** 63n;
+
 const lowest = (...positions: bigint[]): bigint => positions.sort((a, b) => Number(a - b))[0]!;
 
 /** Resolves to the number of deleted keys, and to whether all keys are gone. */
@@ -32,7 +34,8 @@ export async function deleteLog(
   const consumers = before === null || force ? ok([]) : await lists.consumers();
   if (!consumers.ok) return consumers;
   // `rest` keeps the end of the first request. Otherwise a deletion would never end while a writer appends.
-  const afterLast = counter.value.last + 1n;
+  // Entries without any counter, as an import of level 5 can leave them, would make every append fail.
+  const afterLast = counter.value.last === 0n && before === null ? END_OF_POSITIONS : counter.value.last + 1n;
   const wanted = lowest(afterLast, before ?? afterLast, rest?.end ?? afterLast);
   const end = lowest(wanted, ...consumers.value.map(({ position }) => position + 1n));
   const heldBy = (end < wanted && consumers.value.find(({ position }) => position + 1n === end)) || null;

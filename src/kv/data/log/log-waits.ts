@@ -19,7 +19,10 @@ const START_TIMEOUT_MS = 5_000;
 /** Bounds the watches that no request waits for, and which so count against no limit. */
 const MAX_LINGERING = 1_000;
 
-const CANCELLED = fail('unavailable', 'the wait was cancelled');
+const CANCELLED = fail(
+  'unavailable',
+  'the wait was cancelled, perhaps because this node is stopping; repeat the request',
+);
 const INTERRUPTED: ApiError = { code: 'unavailable', detail: 'the wait was interrupted; repeat the request' };
 
 /** The entries that have arrived, in order. If there are none, the log must be read again. */

@@ -5,7 +5,7 @@
 
 import { createHash } from 'node:crypto';
 import type { KvRecord } from '../../api/data/keys.ts';
-import { entryKey, logNameFault, logOf } from '../../api/data/log-keys.ts';
+import { consumerOf, entryKey, logNameFault, logOf } from '../../api/data/log-keys.ts';
 import { isMirrorKey } from '../../api/data/mirror-keys.ts';
 import { formatStamp, parseStamp } from '../../api/format/log-stamp.ts';
 import { keyOfPageRecord, nameOfPageRecord, rowOfPageRecord } from '../../api/format/page-codec.ts';
@@ -39,8 +39,8 @@ export type Difference = 'missing' | 'changed' | 'added';
 
 /**
  * - `conflict`: the key has changed since this run or the first one compared it.
- * - `kept`: it differs, but `keepExisting` is set, or it is the counter of a log, which is never lowered, or an entry
- *   that differs only in its expiry.
+ * - `kept`: it differs, but `keepExisting` is set, or it is the counter of a log, which is never lowered, a consumer,
+ *   or an entry that differs only in its expiry.
  * - `diverged`: the cluster has another log of that name, or has continued the log differently.
  * - `leased`: it has a lease in the backup or in the cluster.
  * - `expired`: its value in the backup has expired.
@@ -276,7 +276,9 @@ class PrefixRestore {
     if (stamp !== null && this.#limits.protectsLogs) return this.#logs.judgeEntry(key, stamp, hasSameValue);
     if (live === undefined) return 'write';
     if (hasSameValue && expiresAlike(live, expiresAtMs)) return 'unchanged';
-    return this.#options.keepExisting || (await this.#rewindsLog(key, value)) ? 'kept' : 'write';
+    return this.#options.keepExisting || this.#keepsConsumer(key) || (await this.#rewindsLog(key, value))
+      ? 'kept'
+      : 'write';
   }
 
   async #restore(item: Item, verdict: Exclude<Verdict, 'unchanged'>): Promise<void> {
@@ -284,6 +286,15 @@ class PrefixRestore {
     if (verdict !== 'write') return this.#report(verdict, item.key);
     if (this.#options.dryRun) this.#limits.observe(item);
     await this.#write(detached(item));
+  }
+
+  /**
+   * A consumer that was set back or deleted would apply entries again, whose effects may lie outside the prefix. That
+   * takes a selection which names the consumers.
+   */
+  #keepsConsumer(key: Buffer): boolean {
+    const consumer = consumerOf(key);
+    return consumer !== null && this.#options.selection.bytes.length <= consumer.log.length + 1;
   }
 
   /** For a key that no shard protects, but that may be the counter of a log. */
@@ -304,7 +315,7 @@ class PrefixRestore {
       const key = Buffer.from(name, 'latin1');
       this.#report(digest === null ? 'leased' : 'added', key);
       if (digest === null || !exact) continue;
-      if (this.#logs.isCounter(key)) this.#report('kept', key);
+      if (this.#logs.isCounter(key) || this.#keepsConsumer(key)) this.#report('kept', key);
       else await this.#write({ key, value: null, ifRevision: revision });
     }
     this.#live.clear();

@@ -1,4 +1,5 @@
 /** The writes of an import or of a prefix's restore, and their outcomes. */
+import { consumerOf } from '../../api/data/log-keys.ts';
 import { MAX_DURATION_MS } from '../../api/limits/cluster-limits.ts';
 import type { BatchOperation } from '../../client/index.ts';
 
@@ -28,7 +29,7 @@ export interface Removal {
 
 /**
  * - `applied`: the cluster has the item now.
- * - `conflict`: its `ifRevision` did not hold.
+ * - `conflict`: its `ifRevision` did not hold, or it is a consumer that the cluster has.
  * - `kept`: it would have lowered or deleted the counter of a log.
  * - `diverged`: the cluster has another log of that name, or has continued the log differently.
  */
@@ -41,9 +42,9 @@ const valueOptionsOf = ({ contentType, expiresInMs, expiresAtMs }: Item) => ({
   expiresAt: expiresAtMs === undefined ? undefined : new Date(Math.ceil(expiresAtMs)),
 });
 
-/** Ignores the item's stamp. */
+/** Ignores the item's stamp. Without a revision, it does not move a log's consumer, which would apply entries again. */
 export function operationOf(item: Item | Removal): BatchOperation {
-  const { key, ifRevision } = item;
+  const { key, ifRevision = consumerOf(key) === null ? undefined : null } = item;
   if (item.value === null) return { op: 'delete', key, ifMatch: item.ifRevision };
   const condition = ifRevision === null ? ({ ifNoneMatch: '*' } as const) : { ifMatch: ifRevision };
   return { op: 'put', key, value: item.value, ...condition, ...valueOptionsOf(item) };

@@ -38,12 +38,14 @@ async function store(
   skipped: SkippedKeys,
 ): Promise<number> {
   let longerLogs = 0;
+  let consumers = 0;
   const writer = new BulkWriter<InputItem>(client, {
     protectsLogs: limits.protectsLogs,
     errorOf: (error, item) => reworded(error, (line) => `${item.position}: ${line}`),
     omit: (window) => rewindingWrites(client, window),
     onResult({ key }, outcome) {
       if (outcome === 'kept') longerLogs++;
+      if (outcome === 'conflict') consumers++;
       if (outcome === 'diverged') skipped.add(outcome, key);
     },
   });
@@ -61,6 +63,7 @@ async function store(
   } finally {
     progress.end();
     if (longerLogs > 0) warn(`kept the counter of ${plural(longerLogs, 'log')} with later entries in the cluster`);
+    if (consumers > 0) warn(`kept the position of ${plural(consumers, 'consumer')} that the cluster has`);
   }
 }
 

@@ -97,7 +97,7 @@ export const append = defineWrite<AppendCommand>({
     // This row was not announced in `reads`, so the lookup may block. It is nearly always missing, which a table's Bloom
     // filter answers from memory. Loading it first would make every append wait for another thread.
     const entry = log.open(entryKey(command.key, position));
-    if (entry.revision !== null) return entryTaken(position, 'already exists');
+    if (entry.revision !== null) return entryTaken(position, 'already exists as a key that must be deleted first');
     const { value, contentType } = command;
     const [expiresMs, stamp] = [expiryTime(command, log.clockMs), stampAfter(counter, command)];
     const revision = stamp
