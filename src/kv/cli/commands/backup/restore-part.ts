@@ -52,10 +52,7 @@ function findingLines(args: Arguments, counts: PrefixCounts, samples: Map<Findin
   const titles: [Finding, string][] = [
     ['missing', `missing${when}`],
     ...(keepExisting ? [] : [['changed', `changed${when}`] as [Finding, string]]),
-    [
-      'kept',
-      `kept because ${keepExisting ? 'of --keep-existing, or because ' : ''}a log and its consumers never go back`,
-    ],
+    ['kept', `kept because ${keepExisting ? 'of --keep-existing' : 'a log and its consumers never go back'}`],
     ['diverged', 'skipped because the cluster has other entries in a log of that name'],
     ['added', exact ? `added${when || ' since'}` : 'added since, and kept without --exact'],
     ['expired', "skipped because the backup's value has expired"],
