@@ -70,6 +70,8 @@ test('protects the logs of level 5 once the cluster is upgraded', { tags: 'slow'
       for (const log of [LOG, emptied, trimmed]) await fill(client, 3, log);
       await client.delete(entry(1));
       await client.log(expired).append('1', { ttl: '30s' });
+      await client.put('{expiring}', '5', { ttl: '1h' });
+      await client.log('{expiring}').append('6');
       // This only resembles a log: the counter and the last key were not written together.
       await client.incr('{own}');
       await client.put(entry(1, '{own}'), '');
@@ -77,6 +79,7 @@ test('protects the logs of level 5 once the cluster is upgraded', { tags: 'slow'
       expect(second).toMatchObject({ cursor: '2-0', appendedAt: null });
       await upgrade(scene);
       await expectProtected(scene);
+      await expect(client.incr('{expiring}')).rejects.toMatchObject(PROTECTED);
       expect(await client.incr('{own}')).toMatchObject({ value: 2n });
       await expect(client.deletePrefix(emptied)).rejects.toMatchObject(PROTECTED);
       expect(await client.log(trimmed).trim(4)).toBe(3);

@@ -126,6 +126,19 @@ describe.each(Object.entries(TOOLS))('%s', (tool, save) => {
       );
   }
 
+  slowScenario('refills a gap only up to the position at which the log has forked', async (scene) => {
+    const { source, destination } = scene;
+    await append(scene, source, 'ab');
+    await (await save(scene))(destination);
+    await append(scene, source, 'cdef');
+    await destination.log(LOG).delete();
+    await append(scene, destination, 'stuvwxyz');
+    await destination.log(LOG).delete();
+    expect(await (await save(scene))(destination)).toMatchObject({ diverged: 4 });
+    const { items } = await destination.listPage({ prefix: `${LOG}/` });
+    expect(items.map(({ value }) => `${value}`)).toEqual(['a', 'b']);
+  });
+
   slowScenario(
     'drops the stamps for a cluster at level 5',
     async (scene) => {

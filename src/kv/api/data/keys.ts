@@ -82,6 +82,10 @@ export interface LogStamp {
   /** The time of the entry before this one. With it, a cursor can be checked after its own entry has been trimmed. */
   readonly previousMs: number;
   readonly appendedMs: number;
+  /** The latest places at which a copy of the log was continued, up to this record. See log-forks.ts. */
+  readonly forks: string;
+  /** Set for a counter that an append in this cluster has written. No copy of the record has it. */
+  readonly isLocal?: boolean;
 }
 
 /** A put of an entry or the counter of a log, by a tool that copies the log. */

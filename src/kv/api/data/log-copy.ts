@@ -1,9 +1,10 @@
 /**
  * Decides whether the copy of a record belongs to the log that a cluster has under that name. Shards enforce this, and
- * the dry run of a restore predicts it. Two clusters can continue one log differently, as after a failover. The times in
- * the stamps then differ, and they never decrease within a log.
+ * the dry run of a restore predicts it. Two clusters can continue one log differently, as after a failover. The forks in
+ * the stamps then differ. The times catch a log that has gone back without a fork, such as by the recovery of a lost quorum.
  */
 import type { LogStamp } from '../format/log-stamp.ts';
+import { shareHistory } from './log-forks.ts';
 
 /** The value and the stamp of a log's counter. */
 export interface LogEnd {
@@ -20,7 +21,10 @@ export const isSameAppend = (a: LogStamp, b: LogStamp): boolean =>
 
 /** True if the copy of a higher counter continues the log. */
 export const counterFits = (end: LogEnd, copy: LogStamp): boolean =>
-  end.last === 0n || (!isAnotherLog(end, copy) && copy.appendedMs >= end.stamp.appendedMs);
+  end.last === 0n ||
+  (!isAnotherLog(end, copy) &&
+    shareHistory(end.stamp.forks, copy.forks, end.last) &&
+    copy.appendedMs >= end.stamp.appendedMs);
 
 /**
  * True if the copy of an entry that the log lacks agrees with the counter and with the entries next to it.
@@ -34,12 +38,18 @@ export function entryFits(
 ): boolean {
   const { last } = end;
   const lastMs = end.stamp.appendedMs;
-  const beforeMs = position === last + 1n && last > 0n ? lastMs : stampAt(position - 1n)?.appendedMs;
+  if (position > last)
+    return (
+      counterFits(end, copy) &&
+      (position === last + 1n && last > 0n ? copy.previousMs === lastMs : copy.previousMs >= lastMs)
+    );
+  const beforeMs = stampAt(position - 1n)?.appendedMs;
   const ownMs = position === last ? lastMs : stampAt(position + 1n)?.previousMs;
   return (
     !isAnotherLog(end, copy) &&
+    shareHistory(end.stamp.forks, copy.forks, position) &&
     (beforeMs ?? copy.previousMs) === copy.previousMs &&
     (ownMs ?? copy.appendedMs) === copy.appendedMs &&
-    (position > last ? copy.previousMs >= lastMs : copy.appendedMs <= lastMs)
+    copy.appendedMs <= lastMs
   );
 }

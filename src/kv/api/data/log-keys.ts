@@ -15,6 +15,17 @@ const ZERO = 0x30;
 const CONSUMERS = Buffer.from('/.consumers/');
 export const MAX_LOG_BYTES = MAX_KEY_BYTES - 1 - POSITION_DIGITS;
 
+/** All positions are below this. */
+export const END_OF_POSITIONS = 2n ** 63n;
+/** The digits of the highest position. */
+const MAX_COUNTER_BYTES = 19;
+/** Longer than any cursor. */
+const MAX_CURSOR_BYTES = 40;
+
+/** Rules out most keys without looking at their values. */
+export const mayBeCounter = (key: Uint8Array, valueBytes: number): boolean =>
+  valueBytes <= MAX_COUNTER_BYTES && key.length <= MAX_LOG_BYTES && hashTagEnd(key) >= 0;
+
 export function entryKey(log: Uint8Array, position: bigint | string): Buffer {
   const digits = String(position);
   const key = Buffer.allocUnsafe(log.length + 1 + POSITION_DIGITS);
@@ -52,7 +63,10 @@ export function logOf(key: Buffer): Buffer | null {
 }
 
 /** Returns the range of all possible entries of a log. Other keys can sort between them. */
-export const entryRange = (log: Uint8Array): KeyRange => ({ start: entryKey(log, 1n), end: entryKey(log, 2n ** 63n) });
+export const entryRange = (log: Uint8Array): KeyRange => ({
+  start: entryKey(log, 1n),
+  end: entryKey(log, END_OF_POSITIONS),
+});
 
 /** Returns why a key cannot be the name of a log, or null. */
 export function logNameFault(log: Uint8Array): Pick<ApiError, 'code' | 'detail'> | null {
@@ -92,3 +106,7 @@ export function parseLogCursor(text: string): LogCursor | null {
   const position = parseInt64(digits);
   return position === null ? null : { position, appendedMs: time === undefined ? null : Number(time) };
 }
+
+/** Parses the value of a consumer's key, which an operator may have written with a trailing newline. */
+export const consumerCursorOf = (value: Buffer): LogCursor | null =>
+  value.length > MAX_CURSOR_BYTES ? null : parseLogCursor(value.toString('latin1').trim());

@@ -7,6 +7,9 @@
  *   lease  := length:u8 ascii    -- the name of the key's lease, if `format` is 2 instead of 1
  *   stamp                        -- see log-stamp.ts, if `format` is 3. Needs feature level 6.
  *
+ * Format 4 is format 1 for a record that does not share its revision, so it is not the counter of a log. It needs feature
+ * level 6. It only saves a lookup, so digests ignore it and backups have format 1.
+ *
  * `head_crc` covers the key and the header, so it also detects a record stored under the wrong key. The value has its
  * own CRC32C, so overwriting or deleting a record need not checksum it. Accessors expect a row that passed `headFault`.
  */
@@ -16,11 +19,12 @@ import type { KvRecord } from '../data/keys.ts';
 import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE, MAX_CONTENT_TYPE_BYTES } from './content-type.ts';
 import { CorruptStateError } from './corrupt-state-error.ts';
 import { hashPair } from './digest.ts';
-import { type LogStamp, readStamp, STAMP_BYTES, writeStamp } from './log-stamp.ts';
+import { clearLocal, type LogStamp, readStamp, stampBytes, stampBytesAt, writeStamp } from './log-stamp.ts';
 
 const FORMAT = 1;
 const LEASED_FORMAT = 2;
 const STAMPED_FORMAT = 3;
+const UNSHARED_FORMAT = 4;
 const HEAD_CRC_AT = 4;
 const VALUE_CRC_AT = 8;
 const VALUE_LENGTH_AT = 12;
@@ -32,7 +36,7 @@ const RECORD_SEED = 0x51ab0de5;
 /** The longest header, with a content type and a lease. */
 export const MAX_HEAD_BYTES = TEXT_AT + 2 + MAX_CONTENT_TYPE_BYTES + 1 + 255;
 
-type RecordFields = Omit<KvRecord, 'value'> & { readonly slot: number };
+type RecordFields = Omit<KvRecord, 'value'> & { readonly slot: number; readonly isUnshared?: boolean };
 
 /** A value, or its pieces in order, which saves joining them before they are copied into the row. */
 export type ValueSource = Uint8Array | Uint8Array[];
@@ -50,10 +54,11 @@ export function encodeRecord(key: Uint8Array, fields: RecordFields, source: Valu
   const textLength = type === EXPLICIT_TYPE ? Buffer.byteLength(fields.contentType) : 0;
   const { lease, stamp } = fields;
   const leaseAt = type === EXPLICIT_TYPE ? TEXT_AT + 2 + textLength : TEXT_AT;
-  const valueAt = leaseAt + (lease !== undefined ? 1 + lease.length : stamp !== undefined ? STAMP_BYTES : 0);
+  const valueAt = leaseAt + (lease !== undefined ? 1 + lease.length : stamp !== undefined ? stampBytes(stamp) : 0);
   const row = rowWith(source, valueAt);
   const value = Array.isArray(source) ? row.subarray(valueAt) : source;
-  row[0] = lease !== undefined ? LEASED_FORMAT : stamp !== undefined ? STAMPED_FORMAT : FORMAT;
+  const plainFormat = fields.isUnshared ? UNSHARED_FORMAT : FORMAT;
+  row[0] = lease !== undefined ? LEASED_FORMAT : stamp !== undefined ? STAMPED_FORMAT : plainFormat;
   row[1] = type;
   row[2] = fields.slot & 0xff;
   row[3] = fields.slot >>> 8;
@@ -72,8 +77,17 @@ export function encodeRecord(key: Uint8Array, fields: RecordFields, source: Valu
   return row;
 }
 
-/** Changes the revision of a verified row in place. */
+/** Returns a row as a backup stores it. A corrupt row is returned as it is, so that it does not get a valid checksum. */
+export function backupRowOf(key: Uint8Array, row: Buffer): Buffer {
+  if (!isUnshared(row) || headFault(key, row) !== null) return row;
+  const copy = Buffer.from(row).fill(FORMAT, 0, 1);
+  copy.writeUInt32LE(headCrc(key, copy, valueStart(copy)), HEAD_CRC_AT);
+  return copy;
+}
+
+/** Changes the revision of a verified row in place, for a restore. The counter of a log becomes a copy. */
 export function setRevision(key: Uint8Array, row: Buffer, revision: number): void {
+  if (row[0] === STAMPED_FORMAT) clearLocal(row, textEnd(row));
   row.writeDoubleLE(revision, REVISION_AT);
   row.writeUInt32LE(headCrc(key, row, valueStart(row)), HEAD_CRC_AT);
 }
@@ -91,8 +105,8 @@ function headCrc(key: Uint8Array, row: Buffer, valueAt: number): number {
 
 function valueStart(row: Buffer): number {
   const at = textEnd(row);
-  if (row[0] === FORMAT) return at;
-  return at + (row[0] === LEASED_FORMAT ? 1 + (row[at] ?? 0) : STAMP_BYTES);
+  if (row[0] === FORMAT || isUnshared(row)) return at;
+  return at + (row[0] === LEASED_FORMAT ? 1 + (row[at] ?? 0) : stampBytesAt(row, at));
 }
 
 /** The size of the whole row, of which `row` need only have the header. */
@@ -105,7 +119,7 @@ const textEnd = (row: Buffer): number => (row[1] === EXPLICIT_TYPE ? TEXT_AT + 2
  * @param cutBytes the length of a row whose end was not read
  */
 export function headFault(key: Uint8Array, row: Buffer, cutBytes?: number): string | null {
-  if (row.length > 0 && (row[0]! < FORMAT || row[0]! > STAMPED_FORMAT)) return `unknown record format ${row[0]}`;
+  if (row.length > 0 && (row[0]! < FORMAT || row[0]! > UNSHARED_FORMAT)) return `unknown record format ${row[0]}`;
   const hasLengths = row.length >= (row[1] === EXPLICIT_TYPE ? TEXT_AT + 2 : TEXT_AT);
   if (!hasLengths || (storedBytesOf(row) !== row.length && row.length !== cutBytes))
     return 'record lengths do not add up';
@@ -128,6 +142,7 @@ export const revisionOf = (row: Buffer): number => row.readDoubleLE(REVISION_AT)
 export const versionOf = (row: Buffer): number => row.readDoubleLE(VERSION_AT);
 export const expiresOf = (row: Buffer): number => row.readDoubleLE(EXPIRES_AT);
 export const valueLengthOf = (row: Buffer): number => row.readUInt32LE(VALUE_LENGTH_AT);
+export const isUnshared = (row: Buffer): boolean => row[0] === UNSHARED_FORMAT;
 export const stampOf = (row: Buffer): LogStamp | undefined =>
   row[0] === STAMPED_FORMAT ? readStamp(row, textEnd(row)) : undefined;
 export const leaseOf = (row: Buffer): string | undefined =>
@@ -156,7 +171,7 @@ export function decodeRecord(row: Buffer): KvRecord {
   const revision = revisionOf(row);
   const version = versionOf(row);
   const expiresMs = expiresOf(row);
-  if (row[0] === FORMAT) return { value, contentType, revision, version, expiresMs };
+  if (row[0] === FORMAT || isUnshared(row)) return { value, contentType, revision, version, expiresMs };
   if (row[0] === LEASED_FORMAT) return { value, contentType, revision, version, expiresMs, lease: leaseOf(row) };
   return { value, contentType, revision, version, expiresMs, stamp: stampOf(row) };
 }

@@ -106,7 +106,13 @@ export const listItemSchema = z.object({
   expiresMs: z.number(),
   lease: z.string().optional(),
   stamp: z
-    .object({ isCounter: z.boolean(), createdMs: z.number(), previousMs: z.number(), appendedMs: z.number() })
+    .object({
+      isCounter: z.boolean(),
+      createdMs: z.number(),
+      previousMs: z.number(),
+      appendedMs: z.number(),
+      forks: z.string(),
+    })
     .optional(),
 });
 

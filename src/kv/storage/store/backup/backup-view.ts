@@ -17,7 +17,7 @@ import {
   PageKind,
   type PageRecord,
 } from '../../../api/format/page-codec.ts';
-import { hashRecord, recordFault, slotOf } from '../../../api/format/record-codec.ts';
+import { backupRowOf, hashRecord, recordFault, slotOf } from '../../../api/format/record-codec.ts';
 import { idOfIdempotencyRow, keyAfter, keyOfRecord, recordKey, Table, tableStart } from '../format/key-layout.ts';
 import { asTotals, copySlotArrays, sumSlots } from '../format/slot-totals.ts';
 import { lockName } from '../format/txn-keys.ts';
@@ -124,7 +124,7 @@ export class BackupView {
     let at = 0;
     for (let bytes = 0; at < Math.min(keys.length, limit.rows) && bytes < limit.bytes; at++) {
       const row = await this.#rowOf(keys[at]!);
-      if (row !== undefined) records.push(encodeKeyRecord(keys[at]!, row));
+      if (row !== undefined) records.push(encodeKeyRecord(keys[at]!, backupRowOf(keys[at]!, row)));
       bytes += row?.length ?? 0;
     }
     return { records, rowsRead: at, keys: at, next: null };
@@ -180,7 +180,7 @@ export class BackupView {
     if (fault !== null) throw new CorruptStateError(fault);
     if (!containsSlot(this.#slots, slotOf(row.value))) return null;
     if (this.#writtenKeys.size > 0 && this.#writtenKeys.has(lockName(key))) return null;
-    return encodePageRecord(PageKind.Key, key, '', row.value);
+    return encodePageRecord(PageKind.Key, key, '', backupRowOf(key, row.value));
   }
 
   #idempotencyRecord(row: EngineRow): PageRecord | null {

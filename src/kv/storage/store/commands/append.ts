@@ -7,6 +7,7 @@ import { DecodeError, wholeNumber } from '../../../../raft/byte-reader.ts';
 import { LEVEL_5, LEVEL_6 } from '../../../../shardctrl/index.ts';
 import { isInt64 } from '../../../api/data/counter.ts';
 import type { AppendCommand, KvRecord, WriteResult } from '../../../api/data/keys.ts';
+import { withFork } from '../../../api/data/log-forks.ts';
 import { entryKey, logNameFault } from '../../../api/data/log-keys.ts';
 import { type LogStamp, lastPositionOf } from '../../../api/format/log-stamp.ts';
 import { storeCount } from './incr.ts';
@@ -37,22 +38,34 @@ function stampAfter(counter: KvRecord | null, { timeMs, earlier = 0 }: AppendCom
   if (timeMs === undefined && last === undefined) return undefined;
   // Appends arrive through several nodes, and need not commit in the order of their times.
   const appendedMs = Math.max(timeMs ?? 0, last?.appendedMs ?? 0);
+  const forks = last?.forks ?? '';
+  // A counter without a stamp may be a copy too.
+  const isFork = counter !== null && !last?.isLocal;
   return {
     isCounter: false,
     createdMs: counter === null ? appendedMs : (last?.createdMs ?? 0),
     // The appends of one transaction have the same time, and all of them see the counter as it was before.
     previousMs: earlier > 0 ? appendedMs : (last?.appendedMs ?? 0),
     appendedMs,
+    forks: isFork ? withFork(forks, lastPositionOf(counter.value)! + 1n, timeMs ?? appendedMs) : forks,
   };
 }
 
 /** Raises a log's counter. It loses any expiry or lease, with which it would vanish and positions would repeat. */
-export function storePosition(key: KeyAccess, old: KvRecord | null, position: bigint, last: LogStamp): void {
+export function storePosition(
+  key: KeyAccess,
+  old: KvRecord | null,
+  position: bigint,
+  last: LogStamp,
+  isLocal = false,
+): void {
   const stamp = {
     isCounter: true,
     createdMs: last.createdMs,
     previousMs: last.previousMs,
     appendedMs: last.appendedMs,
+    forks: last.forks,
+    isLocal,
   };
   key.putStamped(Buffer.from(String(position)), old?.contentType ?? 'text/plain', 0, stamp);
 }
@@ -107,7 +120,7 @@ export const append = defineWrite<AppendCommand>({
     log.shareRevision?.(revision);
     // A transaction's writes share a revision, and a key must not change twice at one revision.
     if (!command.later) {
-      if (stamp) storePosition(log, counter, position, stamp);
+      if (stamp) storePosition(log, counter, position, stamp, true);
       else storeCount(log, counter, position, 0);
     }
     return { kind: 'appended', position: String(position), revision };

@@ -12,7 +12,8 @@ import { entryKey, logOf, positionOf } from '../../../api/data/log-keys.ts';
 import {
   lastPositionOf,
   readStamp,
-  STAMP_BYTES,
+  stampBytes,
+  stampBytesAt,
   stampFault,
   UNTIMED,
   writeStamp,
@@ -21,8 +22,6 @@ import { quotedKey } from '../../../api/text/key-json.ts';
 import { storePosition } from './append.ts';
 import { logProtected, refuseAsCounter } from './log-protection.ts';
 import { defineWrite, expiryTime, type KeyAccess } from './write.ts';
-
-const VALUE_AT = 1 + STAMP_BYTES;
 
 const stampOf = (record: KvRecord | null) => record?.stamp ?? UNTIMED;
 
@@ -94,15 +93,17 @@ export const copy = defineWrite<CopyCommand>({
   takesTtl: true,
   takesContentType: true,
   payload({ isMirrored, stamp, value }) {
-    const bytes = Buffer.allocUnsafe(VALUE_AT + value.length);
+    const valueAt = 1 + stampBytes(stamp);
+    const bytes = Buffer.allocUnsafe(valueAt + value.length);
     bytes[0] = Number(isMirrored);
     writeStamp(bytes, 1, stamp);
-    bytes.set(value, VALUE_AT);
+    bytes.set(value, valueAt);
     return bytes;
   },
   build(key, condition, idempotency, payload, ttlMs, contentType) {
-    if (payload.length < VALUE_AT) throw new DecodeError('is truncated in its stamp');
-    const [stamp, value] = [readStamp(payload, 1), payload.subarray(VALUE_AT)];
+    const valueAt = 1 + stampBytesAt(payload, 1);
+    if (payload.length < valueAt) throw new DecodeError('is truncated in its stamp');
+    const [stamp, value] = [readStamp(payload, 1), payload.subarray(valueAt)];
     if (stampFault(key, value, stamp, ttlMs > 0) !== null) throw new DecodeError('is not a record of a log');
     return {
       kind: 'copy',

@@ -3,12 +3,15 @@
  * assigns the revision, tracks the change for a running migration and appends it to the history.
  */
 
+import { LEVEL_6 } from '../../../../shardctrl/index.ts';
 import type { KvRecord } from '../../../api/data/keys.ts';
+import { mayBeCounter } from '../../../api/data/log-keys.ts';
 import { isReserved } from '../../../api/data/reserved-keys.ts';
 import type { LogStamp } from '../../../api/format/log-stamp.ts';
 import {
   decodeCheckedRecord,
   encodeRecord,
+  isUnshared,
   leaseOf,
   revisionOf,
   stampOf,
@@ -82,6 +85,11 @@ export class KeyHandle {
     return this.#live && stampOf(this.#live);
   }
 
+  /** True if the record is known to be the only one that its command has written. */
+  get isUnshared(): boolean {
+    return this.#live !== undefined && isUnshared(this.#live);
+  }
+
   /** 0 if the key does not exist. */
   get valueBytes(): number {
     return this.#live === undefined ? 0 : valueLengthOf(this.#live);
@@ -132,7 +140,10 @@ export class KeyHandle {
     kind: 'put' | 'touch',
   ): number {
     const revision = this.#state.nextRevision(this.#fixedRevision);
-    const fields = { slot: this.#slot, contentType, revision, version: this.version + 1, expiresMs, lease, stamp };
+    const isUnshared =
+      this.#fixedRevision === undefined && this.#state.level >= LEVEL_6 && mayBeCounter(this.#key, value.length);
+    const version = this.version + 1;
+    const fields = { slot: this.#slot, contentType, revision, version, expiresMs, lease, stamp, isUnshared };
     const row = encodeRecord(this.#key, fields, value);
     putRecord(this.#state, this.#slot, this.#key, this.#rowKey, this.#stored, row);
     this.#changed(kind, revision, row);

@@ -8,14 +8,11 @@ import { asBuffer } from '../../../../raft/byte-reader.ts';
 import { LEVEL_6 } from '../../../../shardctrl/index.ts';
 import { hashTagEnd } from '../../../../shardctrl/model/slots.ts';
 import type { WriteResult } from '../../../api/data/keys.ts';
-import { consumerOf, entryKey, logOf, MAX_LOG_BYTES } from '../../../api/data/log-keys.ts';
+import { consumerOf, entryKey, logOf, mayBeCounter } from '../../../api/data/log-keys.ts';
 import { lastPositionOf, UNTIMED } from '../../../api/format/log-stamp.ts';
 import { quotedKey } from '../../../api/text/key-json.ts';
 import type { StoreState } from '../state/store-state.ts';
 import type { KeyHandle } from './key-handle.ts';
-
-/** The digits of the highest position. */
-const MAX_COUNTER_BYTES = 19;
 
 /** Builds below level 6 treat a log as ordinary keys, so all replicas must. */
 export const protectsLogs = ({ level }: StoreState): boolean => level >= LEVEL_6;
@@ -27,17 +24,15 @@ export const logProtected = (detail: string): WriteResult => ({
 
 /**
  * A counter that was last written below level 6 has no stamp. It is recognized by its last entry, to which the append
- * has given the same revision.
+ * has given the same revision. That lookup would slow every `incr` down, so records tell if they do not share theirs.
  */
 function isCounter(handle: KeyHandle, key: Buffer): boolean {
   const { revision } = handle;
-  if (revision === null || hashTagEnd(key) < 0) return false;
+  if (revision === null || handle.isUnshared || hashTagEnd(key) < 0) return false;
   const { stamp } = handle;
   if (stamp !== undefined) return stamp.isCounter;
-  if (handle.valueBytes > MAX_COUNTER_BYTES || key.length > MAX_LOG_BYTES) return false;
-  const { value, expiresMs } = handle.read()!;
-  // An append gives no counter an expiry. This spares rate limiters the lookup.
-  const last = expiresMs === 0 ? lastPositionOf(value) : null;
+  if (!mayBeCounter(key, handle.valueBytes)) return false;
+  const last = lastPositionOf(handle.read()!.value);
   return last !== null && last > 0n && handle.revisionOf(entryKey(key, last)) === revision;
 }
 

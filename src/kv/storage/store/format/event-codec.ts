@@ -16,7 +16,7 @@ import { hasPrefix } from '../../../api/data/key-range.ts';
 import type { KvRecord } from '../../../api/data/keys.ts';
 import { ByteWriter } from '../../../api/format/byte-writer.ts';
 import { encodePageRecord, encodeRemoval, PageKind, type PageRecord } from '../../../api/format/page-codec.ts';
-import { decodeRecord, encodeRecord, slotOf } from '../../../api/format/record-codec.ts';
+import { backupRowOf, decodeRecord, encodeRecord, slotOf } from '../../../api/format/record-codec.ts';
 import { readKey, readPosition, readSlots, writePosition, writeSlots } from './command-fields.ts';
 import { readCommit, readId, writeCommit, writeId } from './txn-codec.ts';
 import type { CommittedTxn } from './txn-types.ts';
@@ -143,7 +143,10 @@ export function decodeChanges(bytes: Uint8Array, after: number, through: number,
   const [whole, omitted]: [PageRecord[], PageRecord[]] = [[], []];
   for (const event of last.values()) {
     if (event.kind !== 'put') whole.push(encodeRemoval(event.key, '', event.revision));
-    else (event.valueOmitted ? omitted : whole).push(encodePageRecord(PageKind.Key, event.key, '', event.row));
+    else
+      (event.valueOmitted ? omitted : whole).push(
+        encodePageRecord(PageKind.Key, event.key, '', backupRowOf(event.key, event.row)),
+      );
   }
   return { whole, omitted };
 }

@@ -164,7 +164,7 @@ describe('a record', () => {
   });
 
   it('is checked for format, lengths and checksums', () => {
-    expect(headFault(AB, Buffer.of(4))).toBe('unknown record format 4');
+    expect(headFault(AB, Buffer.of(5))).toBe('unknown record format 5');
     for (const length of [0, 1, 39, 40, 41, row.length - 1]) {
       expect(headFault(AB, row.subarray(0, length))).toBe('record lengths do not add up');
     }
@@ -274,10 +274,13 @@ describe('an idempotency record', () => {
 });
 
 it('stores the stamp of a log between the header and the value', () => {
-  const stamp = { isCounter: true, createdMs: 1, previousMs: 2, appendedMs: 3 };
+  const stamp = { isCounter: true, createdMs: 1, previousMs: 2, appendedMs: 3, forks: ':7-3' };
   const fields = { slot: 1, contentType: 'a/b', revision: 1, version: 1, expiresMs: 0, stamp };
   const row = encodeRecord(Buffer.from('{a}'), fields, Buffer.from('7'));
-  expect([row[0], row.toString('hex', 45)]).toEqual([3, '01000000000000f03f0000000000000040000000000000084037']);
+  expect([row[0], row.toString('hex', 45)]).toEqual([
+    3,
+    '01000000000000f03f00000000000000400000000000000840043a372d3337',
+  ]);
   expect(decodeRecord(row)).toMatchObject({ stamp, value: Buffer.from('7') });
   row[50]! ^= 1;
   expect(headFault(Buffer.from('{a}'), row)).toContain('checksum');
