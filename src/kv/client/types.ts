@@ -97,7 +97,10 @@ export interface ValueOptions extends ExpiryOptions {
 }
 
 export interface CopyOptions {
-  /** For tools: copies an entry or the counter of a log, with the `logStamp` that it had in a list. */
+  /**
+   * For tools: copies an entry or the counter of a log, with the `logStamp` that it had in a list. The put
+   * fails with `precondition_failed` if the log has that record, which an earlier attempt may have stored.
+   */
   readonly logStamp?: string | undefined;
 }
 

@@ -15,19 +15,20 @@ test('applies each entry once with two instances, lost responses and an outage',
     const stop = new AbortController();
     const options = { signal: stop.signal, timeoutMs: 1_000 };
     const running = Promise.allSettled([client, other].map((each) => each.log(LOG).consume('sum', add, options)));
-    await sleep(30);
+    while ((await sumOf(other)) === undefined) await sleep(1);
+    let lost = 0;
     // Every commit of one instance is applied, and then ends with an unknown outcome.
     tap.intercept = (request, forward) =>
-      request.url.includes('/v1/txn') ? loseResponse(request, forward) : forward();
-    await fill(other, 300);
-    await sleep(3_000);
+      request.url.includes('/v1/txn') ? loseResponse(request, forward).finally(() => lost++) : forward();
+    // The other instance may win every race for a while, so entries keep coming until enough commits are lost.
+    let rounds = 0;
+    for (; lost < 10; rounds++) await fill(other, 300).then(() => sleep(100));
     tap.intercept = null;
     await fill(other, 10);
     while ((await other.log(LOG).info()).consumers[0]!.lag > 0) await sleep(100);
-    await sleep(2_000);
     stop.abort('enough');
     expect(await running).toMatchObject([{ reason: 'enough' }, { reason: 'enough' }]);
-    expect(await sumOf(other)).toBe(total(1_200) + total(300) + total(10));
+    expect(await sumOf(other)).toBe(total(1_200) + rounds * total(300) + total(10));
   }));
 
 test('commits many entries at once, and fewer if they do not fit one transaction', () =>

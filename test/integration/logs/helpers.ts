@@ -1,6 +1,6 @@
 /** Plain HTTP requests and small tools for the tests of logs. */
 import type { Log, QuorateClient } from '../../../src/kv/client/index.ts';
-import { LEVEL_6 } from '../../../src/shardctrl/index.ts';
+import { activeLevel, LEVEL_6 } from '../../../src/shardctrl/index.ts';
 import type { SimCluster } from '../scenarios/helpers.ts';
 
 export const LOG = '{t}/log';
@@ -44,12 +44,16 @@ interface Scene {
 }
 
 export async function upgrade({ cluster, client, sleep }: Scene) {
+  const untilAll = async (holds: (node: SimCluster['nodes'][number]) => boolean) => {
+    while (!cluster.nodes.every(holds)) await sleep(50);
+  };
   for (const node of ['n1', 'n2', 'n3']) {
     cluster.kill(node);
     cluster.machine(node).supportedLevel = LEVEL_6;
     await cluster.boot(node);
-    await sleep(3_000);
+    await untilAll(({ admin }) => admin.readiness().ready);
   }
+  while ((await client.admin.upgradeStatus()).state !== 'ready') await sleep(50);
   await client.admin.finalizeUpgrade();
-  await sleep(2_000);
+  await untilAll(({ maps }) => activeLevel(maps.map!) === LEVEL_6);
 }

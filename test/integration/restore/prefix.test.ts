@@ -161,14 +161,14 @@ it(
     // The real journal is on a disk, for which simulated time does not wait.
     const rows = new Map<string, string>();
     const journal = {
-      isComplete: false,
+      hasBaseline: false,
       async record(pages: AsyncIterable<[Buffer, string][]>) {
         for await (const page of pages) for (const [key, revision] of page) rows.set(String(key), revision);
-        journal.isComplete = true;
+        journal.hasBaseline = true;
       },
       recordCreated: async (created: Buffer[]) => void created.map((key) => rows.set(String(key), 'created')),
       hasChanged: (key: Buffer, revision: string | null) =>
-        journal.isComplete && (rows.get(String(key)) ?? null) !== revision,
+        journal.hasBaseline && (rows.get(String(key)) ?? null) !== revision,
     };
     const options = { rangeBytes: 1, exact: true, journal: journal as never };
     // Only the first key of the first batch is written.

@@ -88,7 +88,9 @@ export class KeyCalls implements Record<OpName, unknown> {
   copy(key: KeyInput, value: ValueInput, options: PutOptions & CopyOptions): Call {
     checkOptions(options, COPY_OPTIONS);
     if (options.lease !== undefined) throw new TypeError('logStamp: cannot be combined with a lease');
-    return writeCall(this.#context, operations.put(key, value, options), options);
+    // A copy is safe to repeat. An idempotency record for each entry would only slow an import down.
+    const { idempotencyKey = false } = options;
+    return writeCall(this.#context, operations.put(key, value, options), { ...options, idempotencyKey });
   }
 
   sendCopies(calls: readonly Call[], options: CallOptions) {

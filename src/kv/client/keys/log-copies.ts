@@ -17,7 +17,7 @@ type Settled = PromiseSettledResult<unknown>;
 const MAX_REQUEST_BYTES = 2 * 1024 * 1024;
 const FIELDS_BYTES = 512;
 
-/** Repeats the whole request while any of its puts can be retried. Their idempotency keys make that safe. */
+/** Repeats the whole request while any of its puts can be retried. A copy overwrites nothing, so that is safe. */
 async function sendRequest(context: ClientContext, calls: readonly Call[], options: CallOptions): Promise<Settled[]> {
   const results: Settled[] = [];
   function review(attempt: Attempt): Attempt {
@@ -33,9 +33,8 @@ async function sendRequest(context: ClientContext, calls: readonly Call[], optio
     }
     return retried?.part ?? attempt;
   }
-  const safety = calls.every((call) => call.safety === 'keyed') ? 'keyed' : 'once';
   try {
-    return await context.caller.call({ ...batchCall(calls), safety, review }, options, () => results);
+    return await context.caller.call({ ...batchCall(calls), safety: 'repeatable', review }, options, () => results);
   } catch (reason) {
     return calls.map((_, i) => results[i] ?? { status: 'rejected', reason });
   }

@@ -2,7 +2,7 @@
  * Runs a handler for each entry of a log, in transactions that also store the consumer's cursor. Each transaction
  * compares the stored cursor, so an entry takes effect once, even if a commit is repeated or the consumer runs twice.
  */
-import { consumerKey, parseLogCursor } from '../../api/data/log-keys.ts';
+import { consumerCursorOf, consumerKey, formatLogCursor, parseLogCursor } from '../../api/data/log-keys.ts';
 import { childController, ignore, sleep } from '../abort.ts';
 import { backoffMs } from '../calls/backoff.ts';
 import type { ClientContext } from '../context.ts';
@@ -194,8 +194,8 @@ export class Consumer {
   #cursorOf(stored: { readonly value: Buffer } | null): string {
     // Starting over would apply every entry a second time.
     if (stored === null) throw clientError('key_not_found', `the consumer ${this.#key} was deleted while it ran`);
-    const cursor = stored.value.toString().trim();
-    if (parseLogCursor(cursor) !== null) return cursor;
+    const cursor = consumerCursorOf(stored.value);
+    if (cursor !== null) return formatLogCursor(cursor);
     throw clientError('not_a_number', `the value of ${this.#key} is neither a position nor a cursor`);
   }
 }

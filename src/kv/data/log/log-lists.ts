@@ -4,8 +4,9 @@
  */
 import type { Clock } from '../../../raft/index.ts';
 import { LIST_KEYS, rangeOf } from '../../api/data/key-range.ts';
-import { consumerKey, consumerOf, entryKey, parseLogCursor, positionOf } from '../../api/data/log-keys.ts';
-import { type LogStamp, lastPositionOf, UNTIMED } from '../../api/format/log-stamp.ts';
+import type { LogEnd } from '../../api/data/log-copy.ts';
+import { consumerCursorOf, consumerKey, consumerOf, entryKey, positionOf } from '../../api/data/log-keys.ts';
+import { lastPositionOf, UNTIMED } from '../../api/format/log-stamp.ts';
 import type { KeyRange, KvService, ListedItem, LogConsumer, PositionRange, RequestContext } from '../../api/index.ts';
 import { MAX_BATCH_OPS, MAX_LOG_CONSUMERS } from '../../api/limits/cluster-limits.ts';
 import { fail, ok, type Result } from '../../api/result.ts';
@@ -17,18 +18,10 @@ export interface LogListsOptions {
   readonly list: KvService['list'];
 }
 
-export interface Counter {
-  readonly last: bigint;
-  readonly stamp: LogStamp;
-}
-
 export interface Entry {
   readonly position: bigint;
   readonly item: ListedItem;
 }
-
-/** Longer than any cursor. */
-const MAX_CURSOR_BYTES = 40;
 
 export class LogLists {
   readonly #options: LogListsOptions;
@@ -49,7 +42,7 @@ export class LogLists {
     return { ...this.#context, noForward: false, timeoutMs: this.#deadline.limit(this.#context.timeoutMs) };
   }
 
-  async counter(): Promise<Result<Counter>> {
+  async counter(): Promise<Result<LogEnd>> {
     const found = await this.#select(rangeOf({ kind: 'key', bytes: this.#log }), 1, false, (item) => item);
     if (!found.ok) return found;
     const [item] = found.value;
@@ -77,7 +70,7 @@ export class LogLists {
       const page = await this.#page(range, MAX_BATCH_OPS, false);
       if (page.kind === 'failed') return { ok: false, error: page.error };
       for (const { key, value } of page.items) {
-        const [owner, cursor] = [consumerOf(key), parseLogCursor(value.toString('latin1', 0, MAX_CURSOR_BYTES).trim())];
+        const [owner, cursor] = [consumerOf(key), consumerCursorOf(value)];
         if (cursor !== null && owner?.log.equals(this.#log))
           all.push({ key: Buffer.from(key), name: owner.name, position: cursor.position });
       }

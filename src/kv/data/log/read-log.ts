@@ -2,17 +2,18 @@
  * Reads a page of a log: first the counter, then the entries up to the counter's value. An entry commits together with
  * the counter, so any of those entries that the list lacks has been removed, however many appends run meanwhile.
  */
+import type { LogEnd } from '../../api/data/log-copy.ts';
 import { formatLogCursor, type LogCursor } from '../../api/data/log-keys.ts';
 import { type LogStamp, UNTIMED } from '../../api/format/log-stamp.ts';
 import type { LogPage, LogReadRequest, RequestContext } from '../../api/index.ts';
 import { type Failure, fail, ok, type Result } from '../../api/result.ts';
 import { quotedKey } from '../../api/text/key-json.ts';
-import { type Counter, type Entry, LogLists, type LogListsOptions } from './log-lists.ts';
+import { type Entry, LogLists, type LogListsOptions } from './log-lists.ts';
 import type { LogWaits } from './log-waits.ts';
 
 const stampOf = ({ item }: Entry): LogStamp => item.stamp ?? UNTIMED;
 
-const cursorAtEnd = ({ last, stamp }: Counter): LogCursor => ({ position: last, appendedMs: stamp.appendedMs });
+const cursorAtEnd = ({ last, stamp }: LogEnd): LogCursor => ({ position: last, appendedMs: stamp.appendedMs });
 
 const cursorBefore = (entry: Entry): LogCursor => ({
   position: entry.position - 1n,

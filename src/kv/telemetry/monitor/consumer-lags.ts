@@ -3,8 +3,8 @@
  * also finds a consumer that has stopped. It works only when it is called, and that work is bounded.
  */
 import type { Clock, Replica, ReplicaHost } from '../../../raft/index.ts';
-import { parseInt64 } from '../../api/data/counter.ts';
-import { consumerOf, parseLogCursor } from '../../api/data/log-keys.ts';
+import { consumerCursorOf, consumerOf } from '../../api/data/log-keys.ts';
+import { lastPositionOf } from '../../api/format/log-stamp.ts';
 import { readState, shardReplicas } from '../../cluster/replica/state-access.ts';
 import { withTimeout } from '../../cluster/rpc/waiting.ts';
 import type { KvStateMachine } from '../../storage/store/index.ts';
@@ -14,8 +14,6 @@ export const MAX_CONSUMERS = 1_000;
 const MAX_COUNTED_CONSUMERS = 10_000;
 /** Positions are short, but any value can be stored under a consumer's key. */
 const MAX_READ_BYTES = 16 * 1024 * 1024;
-/** Longer than any position or cursor. */
-const MAX_POSITION_BYTES = 64;
 /** How long a caller waits for a slow disk before it gets the previous reading. */
 const WAIT_MS = 500;
 
@@ -72,11 +70,11 @@ export class ConsumerLags {
 }
 
 async function readShard(machine: KvStateMachine, budget: Budget): Promise<Omit<ShardLags, 'replica'>> {
-  const textOf = async (key: Buffer): Promise<string> => {
+  const readValue = async (key: Buffer): Promise<Buffer> => {
     const result = await machine.query(() => machine.lookup(key));
-    if (result.kind !== 'found') return '';
+    if (result.kind !== 'found') return Buffer.alloc(0);
     budget.bytes -= result.record.value.length;
-    return result.record.value.toString('latin1', 0, MAX_POSITION_BYTES);
+    return result.record.value;
   };
   const keys = await machine.consumerKeys(budget.counted);
   budget.counted -= keys.length;
@@ -85,10 +83,10 @@ async function readShard(machine: KvStateMachine, budget: Budget): Promise<Omit<
     if (budget.consumers <= 0 || budget.bytes <= 0) return { lags, omitted: keys.length - i };
     budget.consumers--;
     const log = consumerOf(key)?.log;
-    const cursor = parseLogCursor(await textOf(key));
+    const cursor = consumerCursorOf(await readValue(key));
     if (log === undefined || cursor === null) continue;
     // A consumer can store its position before the log has an entry.
-    const last = parseInt64(await textOf(log)) ?? 0n;
+    const last = lastPositionOf(await readValue(log)) ?? 0n;
     lags.push({ log, name: key.subarray(key.lastIndexOf('/') + 1), lag: Math.max(0, Number(last - cursor.position)) });
   }
   return { lags, omitted: 0 };

@@ -26,7 +26,7 @@ export interface FirstRun {
 export class RestoreJournal implements AsyncDisposable {
   readonly #db: Level<Buffer, string>;
   readonly #run: FirstRun;
-  #isComplete = false;
+  #hasBaseline = false;
 
   private constructor(db: Level<Buffer, string>, run: FirstRun) {
     this.#db = db;
@@ -57,14 +57,14 @@ export class RestoreJournal implements AsyncDisposable {
     return text === undefined ? null : (JSON.parse(text) as FirstRun);
   }
 
-  /** False until this run has either continued the first run, or recorded all live keys. */
-  get isComplete(): boolean {
-    return this.#isComplete;
+  /** True once this run has revisions to compare with: it has continued the first run, or recorded all live keys. */
+  get hasBaseline(): boolean {
+    return this.#hasBaseline;
   }
 
   /** Makes this run a repetition of `firstRun`. Otherwise it replaces the journal, unless it is a dry run. */
   continueFirstRun(): void {
-    this.#isComplete = true;
+    this.#hasBaseline = true;
   }
 
   /** Replaces the journal with the live keys and their revisions. Call it before the first write. */
@@ -73,7 +73,7 @@ export class RestoreJournal implements AsyncDisposable {
     await this.#db.clear();
     for await (const page of pages) await this.#put(page);
     await this.#db.batch([{ type: 'put', key: FIRST_RUN_KEY, value: JSON.stringify(this.#run) }], { sync: true });
-    this.#isComplete = true;
+    this.#hasBaseline = true;
   }
 
   /** Without this, a key that a client deletes again would look as if the restore had not reached it yet. */
@@ -83,7 +83,7 @@ export class RestoreJournal implements AsyncDisposable {
 
   /** @param revision null if the key is absent */
   hasChanged(key: Buffer, revision: string | null): boolean {
-    return this.#isComplete && (this.#db.getSync(key) ?? null) !== revision;
+    return this.#hasBaseline && (this.#db.getSync(key) ?? null) !== revision;
   }
 
   #put(rows: Iterable<readonly [Buffer, string]>): Promise<void> {

@@ -182,7 +182,7 @@ class PrefixRestore {
       this.#showProgress();
       if (cursor !== null && bytes < rangeBytes) continue;
       const end = cursor === null ? whole.end : `${page.items.at(-1)!.key.toString('latin1')}\0`;
-      if (!dryRun && journal?.isComplete === false) await journal.record(this.#revisions(cursor));
+      if (!dryRun && journal?.hasBaseline === false) await journal.record(this.#revisions(cursor));
       await this.#logs.complete(end);
       for await (const records of backup.records(this.#showProgress, { start, end }))
         for (const record of records) await this.#compare(backup, record);

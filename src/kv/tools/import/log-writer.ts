@@ -116,7 +116,7 @@ export class LogWriter {
   }
 
   /**
-   * A shard checks an entry only against its neighbours, so it may accept one that follows a refused entry, which would
+   * Stamps from below feature level 6 are all alike, so a shard may accept an entry that follows a refused one, which would
    * leave a gap. The entries beyond the first new one therefore wait until the others have shown that it is the same log.
    */
   async #copyEntries(entries: readonly Copy[]): Promise<void> {

@@ -109,7 +109,7 @@ export async function restorePart(args: Arguments, chosen: Chosen, selection: Se
     await checkOrigin(args, client, clusterId, chosen);
     const identity = [clusterId, selection.kind, selection.bytes.toString('hex'), exact, keepExisting];
     await using journal = await openJournal(identity, backup, args);
-    if (journal.isComplete) {
+    if (journal.hasBaseline) {
       info(
         `this restore first ran at ${journal.firstRun!.started}; keys that were written or deleted since stay as they are, unless you pass --again`,
       );
