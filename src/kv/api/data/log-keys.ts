@@ -13,7 +13,7 @@ const POSITION_DIGITS = 20;
 const SLASH = 0x2f;
 const ZERO = 0x30;
 const CONSUMERS = Buffer.from('/.consumers/');
-export const MAX_LOG_BYTES = MAX_KEY_BYTES - 1 - POSITION_DIGITS;
+const MAX_LOG_BYTES = MAX_KEY_BYTES - 1 - POSITION_DIGITS;
 
 /** All positions are below this. */
 export const END_OF_POSITIONS = 2n ** 63n;
