@@ -1,5 +1,5 @@
 /** Fair locks over HTTP. */
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { MAX_LOCK_HOLDER_BYTES, MAX_LOCK_QUEUE_BYTES } from '../../../src/kv/api/limits/cluster-limits.ts';
 import { LEVEL_3 } from '../../../src/shardctrl/index.ts';
 import { ownerOf, TestWatch } from '../watch/test-watch.ts';
@@ -49,7 +49,7 @@ it('is granted in order with rising tokens, and its key changes only at a handov
 it('costs the nodes as many operations per handover with 10 waiters as with 150', { tags: 'slow' }, async () => {
   const costs: number[] = [];
   for (const waiters of [10, 150]) {
-    const cluster = await LeaseCluster.start();
+    const cluster = await LeaseCluster.start({ shards: 1 });
     const { leases, grants } = await queue(cluster, waiters);
     const operations = (): number => cluster.sim.nodes.reduce((sum, { router }) => sum + router.admitted, 0);
     const handovers: number[] = [];
@@ -63,7 +63,46 @@ it('costs the nodes as many operations per handover with 10 waiters as with 150'
     // The cheapest one includes no periodic poll.
     costs.push(Math.min(...handovers));
   }
-  expect(costs).toEqual([6, 6]);
+  expect(costs).toEqual([4, 4]);
+});
+
+it('hands over with one log entry and no linearizable read if the lease is on its shard', async () => {
+  const cluster = await LeaseCluster.start({ shards: 1 });
+  const { sim } = cluster;
+  const { leases, grants } = await queue(cluster, 6);
+  await sim.scheduler.runFor(50);
+  const reads = [...sim.machines.keys()].map((id) => vi.spyOn(sim.replica(id, 1), 'read'));
+  const leader = sim.replica(sim.leaderOf(1)!, 1);
+  const before = leader.lastIndex;
+  // Each node has one of these waiters. The former holder queues again, as in a loop.
+  for (let i = 0; i < 3; i++) {
+    await cluster.call(release(leases[i]!));
+    expect(await sim.settle(grants[i + 1]!, 100)).toMatchObject({ status: 200 });
+    void cluster.send(acquire(leases[i]!, '&wait=10m'));
+    await sim.until(() => waiting(cluster) === 6, 'the request to wait');
+  }
+  expect(leader.lastIndex - before).toBe(3 * 2);
+  expect(reads.flatMap(({ mock }) => mock.calls).length).toBe(0);
+});
+
+it('does not take an earlier grant to the lease, which a lagging node sees late, for a new one', async () => {
+  const cluster = await LeaseCluster.start({ shards: 1 });
+  const { sim } = cluster;
+  await sim.chooseLeader(1, 'n2');
+  // The last waiter is on n1, which therefore watches the lock.
+  const { leases, grants } = await queue(cluster, 3);
+  await sim.scheduler.runFor(50);
+  sim.network.filterRaft((frame, _, to) => (to === 'n1' ? null : frame));
+  for (const lease of leases.slice(0, 2)) await cluster.call(release(lease), { node: 'n2' });
+  await sim.settle(grants[2]!, 100);
+  const again = cluster.send(acquire(leases[1]!, '&wait=10m'), { node: 'n1' });
+  await sim.until(() => waiting(cluster) === 2, 'the request to wait');
+  sim.network.filterRaft(null);
+  await sim.scheduler.runFor(500);
+  expect(waiting(cluster)).toBe(2);
+  for (const lease of leases.slice(2)) await cluster.call(release(lease));
+  const { token } = await sim.settle(again, 100);
+  expect(await cluster.call(DESCRIBE)).toMatchObject({ token, waiters: 0 });
 });
 
 it('fails after the wait, and keeps the place only if asked to', { tags: 'slow' }, async () => {

@@ -101,19 +101,23 @@ export class LeasedWrites {
   /** Like `KvService.transact`. */
   transact(txn: TxnRequest, context: RequestContext): Promise<TxnOutcome> {
     const hasLease = (op: TxnOp): boolean => 'lease' in op && op.lease !== undefined;
-    return txn.success.some(hasLease) || txn.failure.some(hasLease)
-      ? this.#transact(new StoreCalls(this.#options, context), txn)
-      : this.#options.kv.transact(txn, context);
+    if (!txn.success.some(hasLease) && !txn.failure.some(hasLease)) return this.#options.kv.transact(txn, context);
+    return this.attach(txn, context).then((outcome) => {
+      if (outcome.kind === 'failed') return outcome;
+      const { length } = outcome.succeeded ? txn.success : txn.failure;
+      return { ...outcome, results: outcome.results.slice(0, length) };
+    });
+  }
+
+  /** Like `transact`, but the results end with that of each lease's attachment. */
+  attach(txn: TxnRequest, context: RequestContext): Promise<TxnOutcome> {
+    return this.#transact(new StoreCalls(this.#options, context), txn);
   }
 
   async #transact(calls: StoreCalls, txn: TxnRequest, mayPrune = true): Promise<TxnOutcome> {
     const full = { ...txn, success: withAttachments(txn.success), failure: withAttachments(txn.failure) };
     for (let hasRoom = mayPrune; ;) {
       const outcome = await calls.transact(full, { noForward: calls.context.noForward });
-      if (outcome.kind === 'transacted') {
-        const { length } = outcome.succeeded ? txn.success : txn.failure;
-        return { ...outcome, results: outcome.results.slice(0, length) };
-      }
       if (!isFull(outcome) || !hasRoom || calls.deadline.isExpired()) return outcome;
       const room = await this.#makeRoom(calls, txn);
       if (typeof room !== 'boolean') return { kind: 'failed', error: room };

@@ -1,10 +1,10 @@
 /**
- * Holds the requests that wait for locks on this node. Those of one lock share a watch on its key, and one read after
- * each change, so the cost of a handover does not depend on their number. The queue itself is replicated: nothing here
- * is needed for safety, and a wait that loses its watch falls back to polling.
+ * Holds the requests that wait for locks on this node. Those of one lock share a watch on its key, whose events name
+ * each new holder, so a handover needs no read. The queue itself is replicated, and a wait that loses its watch falls
+ * back to polling.
  */
 import { decodeQueue, queueKey } from '../../api/format/lease-codec.ts';
-import type { KvService, WatchStream } from '../../api/index.ts';
+import type { KvService, WatchEvent, WatchStream } from '../../api/index.ts';
 import type { Deadline } from '../../cluster/rpc/deadline.ts';
 import { delay, withTimeout } from '../../cluster/rpc/waiting.ts';
 import { lockName } from '../../storage/store/index.ts';
@@ -19,8 +19,14 @@ const TIMEOUT_MS = 2_000;
 /** The fencing token, `gone` if the lease is no longer in the queue, or `expired` at the deadline. */
 type WaitOutcome = number | 'gone' | 'expired';
 
-interface Wait {
+/** A lease, and a revision at which it held a lock or waited for it. */
+interface LeaseAt {
   readonly lease: string;
+  readonly revision: number;
+}
+
+/** `revision` is one at which the lease was in the queue during this request. */
+interface Wait extends LeaseAt {
   end(outcome: WaitOutcome): void;
 }
 
@@ -28,6 +34,8 @@ interface AwaitedLock {
   readonly name: Buffer;
   readonly waits: Set<Wait>;
   stream: WatchStream | null;
+  /** The latest holder that this node has seen. */
+  holder: LeaseAt | null;
   /** Makes the lock be read again. */
   wake: () => void;
 }
@@ -35,6 +43,25 @@ interface AwaitedLock {
 export interface LockWaitsOptions extends StoreOptions {
   readonly watch: KvService['watch'];
   readonly failed: (error: unknown) => void;
+}
+
+/** Returns a line of JSON with the new holder, or with null if the event names none. */
+function encodeHolder(event: WatchEvent): string {
+  const item = event.kind === 'put' ? event.item : null;
+  return `${JSON.stringify(item?.lease === undefined ? null : { lease: item.lease, revision: item.revision })}\n`;
+}
+
+/**
+ * Ends the waits to which the lock has been granted. An event can be older than a request, and show an earlier grant to
+ * the same lease. Only a grant with a higher revision than the wait is certain to be new, and a read decides the others.
+ */
+function noteHolder(lock: AwaitedLock, holder: LeaseAt): void {
+  if (holder.revision > (lock.holder?.revision ?? 0)) lock.holder = holder;
+  for (const wait of lock.waits) {
+    if (wait.lease !== holder.lease) continue;
+    if (holder.revision > wait.revision) wait.end(holder.revision);
+    else lock.wake();
+  }
 }
 
 export class LockWaits {
@@ -48,9 +75,9 @@ export class LockWaits {
   }
 
   /** Call after the lease has joined the queue. */
-  wait(name: Buffer, lease: string, deadline: Deadline): Promise<WaitOutcome> {
+  wait(name: Buffer, place: LeaseAt, deadline: Deadline): Promise<WaitOutcome> {
     const id = lockName(name);
-    const lock = this.#locks.get(id) ?? { name, waits: new Set(), stream: null, wake() {} };
+    const lock = this.#locks.get(id) ?? { name, waits: new Set(), stream: null, holder: null, wake() {} };
     return new Promise((resolve) => {
       const end = (outcome: WaitOutcome): void => {
         if (!lock.waits.delete(wait)) return;
@@ -62,12 +89,12 @@ export class LockWaits {
         lock.stream?.close();
         lock.wake();
       };
-      const wait = { lease, end };
+      const wait = { lease: place.lease, revision: place.revision, end };
       const timer = deadline.onExpiry(() => end('expired'));
       lock.waits.add(wait);
       this.size++;
       // The lock may have been granted since the lease joined.
-      if (this.#locks.has(id)) return lock.wake();
+      if (this.#locks.has(id)) return lock.holder === null ? lock.wake() : noteHolder(lock, lock.holder);
       this.#locks.set(id, lock);
       Promise.all([this.#follow(lock), this.#watch(lock)]).catch(this.#options.failed);
     });
@@ -82,13 +109,23 @@ export class LockWaits {
   }
 
   async #watch(lock: AwaitedLock): Promise<void> {
-    const request = { filter: { kind: 'key', bytes: lock.name }, cursor: null, initial: false } as const;
+    const filter = { kind: 'key', bytes: lock.name } as const;
+    const request = { filter, cursor: null, initial: false, omitsProgress: true, encode: encodeHolder };
     while (lock.waits.size > 0) {
-      const opened = await this.#options.watch({ ...request, encode: ({ kind }) => kind }, background(TIMEOUT_MS));
+      const opened = await this.#options.watch(request, background(TIMEOUT_MS));
       if (opened.ok) {
         lock.stream = opened.value;
-        while (lock.waits.size > 0 && (await opened.value.next()) !== null) lock.wake();
+        while (lock.waits.size > 0) {
+          const lines = await opened.value.next();
+          if (lines === null) break;
+          for (const line of lines.trimEnd().split('\n')) {
+            const holder: LeaseAt | null = JSON.parse(line);
+            if (holder === null) lock.wake();
+            else noteHolder(lock, holder);
+          }
+        }
         opened.value.close();
+        lock.holder = null;
       }
       if (lock.waits.size > 0) await delay(this.#options.clock, this.#pollMs);
     }
@@ -107,11 +144,9 @@ export class LockWaits {
     }
   }
 
-  /**
-   * Reads the lock, and ends the waits that have got it or left its queue. Watch events cannot decide that, because an
-   * event may be older than a request and show an earlier grant to the same lease.
-   */
-  async #check({ name, waits }: AwaitedLock, readsQueue: boolean): Promise<void> {
+  /** Reads the lock, and ends the waits that have got it or left its queue. */
+  async #check(lock: AwaitedLock, readsQueue: boolean): Promise<void> {
+    const { name, waits } = lock;
     const earlier = [...waits];
     const calls = new StoreCalls(this.#options, background(TIMEOUT_MS));
     // Read the queue before the key. In the other order, a waiter that gets the lock in between would be in neither.
@@ -123,6 +158,9 @@ export class LockWaits {
       if (holder.value?.lease === lease) end(holder.value.revision);
       else if (queued?.has(lease) === false) end('gone');
     }
+    // A grant from before the watch began has no event, and its request may begin to wait only after this read.
+    if (holder.value?.lease !== undefined)
+      noteHolder(lock, { lease: holder.value.lease, revision: holder.value.revision });
     if (holder.value !== null) return;
     // The lock's key has expired or was deleted by a plain write, which does not hand the lock over. A withdrawal does,
     // and with `untilMs` 0 it removes no waiter.

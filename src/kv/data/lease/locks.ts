@@ -56,15 +56,31 @@ async function isRecord(calls: StoreCalls, name: Buffer): Promise<boolean> {
   return lockHolderOf(found.value.value, found.value.lease) === null;
 }
 
+/** A request's entry in the queue, and a revision at which the queue had it. */
+interface Place {
+  readonly untilMs: number;
+  readonly revision: number;
+}
+
 /**
- * True if a request with `keep_place` would change nothing. Waiters repeat theirs every few seconds. As transactions,
- * those of a long queue would keep the lock's key locked, and delay every handover.
+ * Returns the lease's place if a request with `keep_place` would change nothing. Waiters repeat theirs every few seconds.
+ * As transactions, those of a long queue would keep the lock's key locked, and delay every handover.
  */
-async function hasPlace(calls: StoreCalls, { name, lease, holder, sequence }: AcquireRequest): Promise<boolean> {
+async function keptPlace(calls: StoreCalls, { name, lease, holder, sequence }: AcquireRequest): Promise<Place | null> {
   const [queue, head] = await Promise.all([calls.get(queueKey(name)), calls.get(leaseKey(lease))]);
-  if (!queue.ok || !head.ok || head.value === null) return false;
-  const place = decodeQueue(queue.value?.value).find((waiter) => waiter.lease === lease);
-  return place?.untilMs === FOREVER_MS && place.holder === holder && (place.sequence ?? 0) === sequence;
+  if (!queue.ok || queue.value === null || !head.ok || head.value === null) return null;
+  const place = decodeQueue(queue.value.value).find((waiter) => waiter.lease === lease);
+  const isSame = place?.untilMs === FOREVER_MS && place.holder === holder && (place.sequence ?? 0) === sequence;
+  return isSame ? { untilMs: FOREVER_MS, revision: queue.value.revision } : null;
+}
+
+/**
+ * True if this node's replica shows that the lease was live when it got the lock, which needs no message. The replica
+ * must have both, so that it reads the lease from a state that includes the grant.
+ */
+async function isSeenLive(calls: StoreCalls, { name, lease }: AcquireRequest, token: number): Promise<boolean> {
+  const lock = await calls.peek(name);
+  return lock?.revision === token && (await calls.peek(leaseKey(lease)))?.shard === lock.shard;
 }
 
 /** @param revision if given, the release has no effect unless the lock's key has it */
@@ -130,7 +146,8 @@ export class Locks {
     if (mayBeLate(context)) return MAYBE_LATE;
     const { name, lease, holder, sequence, waitMs, keepsPlace } = request;
     const calls = new StoreCalls(this.#options, context);
-    if (keepsPlace && waitMs > 0 && (await hasPlace(calls, request))) return this.#wait(request, FOREVER_MS, context);
+    const kept = keepsPlace && waitMs > 0 ? await keptPlace(calls, request) : null;
+    if (kept !== null) return this.#wait(request, kept, context);
     const join = {
       ...UNCONDITIONAL,
       kind: 'acquire',
@@ -144,22 +161,23 @@ export class Locks {
     } as const;
     // Without the idempotency key, a delayed attempt could take the lock again after its release.
     const idempotency = calls.newIdempotency();
-    const outcome = await this.#options.writes.transact(
+    const outcome = await this.#options.writes.attach(
       { compare: [], success: [join], failure: [], idempotency },
       { ...context, noForward: false, timeoutMs: calls.deadline.limit(context.timeoutMs) },
     );
     if (outcome.kind === 'failed') return { ok: false, error: outcome.error };
-    const place = outcome.results[0]!;
-    if (place.kind === 'queued' && waitMs > 0) return this.#wait(request, place.untilMs, context);
+    const [place, attached] = outcome.results as [KvOutcome, Extract<KvOutcome, { kind: 'touched' }>];
+    if (place.kind === 'queued' && waitMs > 0)
+      return this.#wait(request, { untilMs: place.untilMs, revision: attached.revision }, context);
     const fencingToken = fencingTokenOf(place);
     return fencingToken === null ? held(name) : ok(fencingToken);
   }
 
-  async #wait(request: AcquireRequest, untilMs: number, context: RequestContext): Promise<Result<number>> {
+  async #wait(request: AcquireRequest, { untilMs, revision }: Place, context: RequestContext): Promise<Result<number>> {
     const { clock, failed } = this.#options;
     const { name, lease, waitMs, keepsPlace } = request;
     const deadline = new Deadline(clock, waitMs, context.isCancelled);
-    const outcome = this.#closed ? 'expired' : await this.waits.wait(name, lease, deadline);
+    const outcome = this.#closed ? 'expired' : await this.waits.wait(name, { lease, revision }, deadline);
     if (typeof outcome === 'number') return this.#confirm(request, outcome, context);
     if (outcome === 'gone') return this.#unlessEnded(lease, held(name), context);
     const withdraw = (within: RequestContext): Promise<KvOutcome> =>
@@ -184,8 +202,12 @@ export class Locks {
    * Returns the token that a waiter was granted, if its lease is still live. The lock's shard grants without consulting
    * the lease's shard, so the lease may have ended and not yet been removed from the queue.
    */
-  async #confirm({ name, lease }: AcquireRequest, token: number, context: RequestContext): Promise<Result<number>> {
-    const head = await new StoreCalls(this.#options, context).get(leaseKey(lease));
+  async #confirm(request: AcquireRequest, token: number, context: RequestContext): Promise<Result<number>> {
+    const { name, lease } = request;
+    const { shardOf } = this.#options;
+    const calls = new StoreCalls(this.#options, context);
+    if (shardOf(name) === shardOf(leaseKey(lease)) && (await isSeenLive(calls, request, token))) return ok(token);
+    const head = await calls.get(leaseKey(lease));
     if (!head.ok) return interrupted(name, head.error.detail);
     return head.value === null ? notFound(lease) : ok(token);
   }
