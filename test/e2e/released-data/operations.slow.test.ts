@@ -1,9 +1,10 @@
-/** Changes what earlier releases have stored: the zones of their nodes, and the owner of their restore points. */
+/** Changes what earlier releases have stored: the zones of their nodes, the shards of their leases, and the owner of their restore points. */
 import { execFileSync } from 'node:child_process';
 import { cpSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { followerForTest } from '../support/test-cluster.ts';
+import { PHASES } from './fixture.ts';
 import { RELEASED } from './released.ts';
 
 describe.each(RELEASED)('$name', ({ directory, facts, isOldest, isNewest, start }) => {
@@ -27,6 +28,35 @@ describe.each(RELEASED)('$name', ({ directory, facts, isOldest, isNewest, start 
       await expect.poll(labels, { timeout: 60_000 }).toEqual([{}, { zone: 'a' }, { zone: 'c' }]);
     },
   );
+
+  it.each(isNewest ? ['leases and locks'] : [])('keeps its %s through finalization, a split and a merge', async () => {
+    const { client, quorate } = await start({
+      prepare: ({ id, dataDir }) => execFileSync('tar', ['-xzf', join(directory, `${id}.tar.gz`), '-C', dataDir]),
+    });
+    await quorate('upgrade', 'finalize');
+    for (const [shards, method] of [
+      [6, 'split'],
+      [1, 'copy'],
+    ] as const) {
+      const plan = (await client.admin.reshard({ shards })).id!;
+      await expect.poll(() => client.admin.planStatus(plan), { timeout: 60_000 }).toMatchObject({ state: 'done' });
+      expect(await client.admin.planReceipts(plan)).toContainEqual(expect.objectContaining({ method }));
+      for (const phase of PHASES) {
+        const { lease, lockToken } = facts[phase];
+        await client.renewLease(lease);
+        expect((await client.inspectLease(lease))?.keys.map(String)).toEqual([`${phase}-lock`, `${phase}/leased`]);
+        expect(await client.inspectLock(`${phase}-lock`)).toMatchObject({ token: BigInt(lockToken), waiters: 1 });
+      }
+    }
+    for (const phase of PHASES) {
+      await client.revokeLease(facts[phase].lease);
+      expect(await client.get(`${phase}/leased`)).toBeNull();
+      const next = await client.inspectLock(`${phase}-lock`);
+      expect(next).toMatchObject({ waiters: 0 });
+      expect(next!.token).toBeGreaterThan(BigInt(facts[phase].lockToken));
+    }
+    await quorate('verify', '--watch');
+  });
 
   it.each(facts.logged.level2 ? ['points'] : [])(
     'keeps the %s when a restored cluster takes them over',

@@ -42,6 +42,14 @@ async function expectAndEndLease({ client }: FixtureCluster, phase: Phase, facts
   await client.revokeLease(facts.lease);
 }
 
+/** A restore leaves out a lock's holder and its waiters. The next holder must still fence off the earlier one. */
+async function expectLockFree({ client }: FixtureCluster, phase: Phase, facts: PhaseFacts): Promise<void> {
+  expect(await client.inspectLock(`${phase}-lock`)).toBeNull();
+  const lock = await client.lock(`${phase}-lock`, { waitMs: 0 });
+  expect(lock.token).toBeGreaterThan(BigInt(facts.lockToken));
+  await lock.release();
+}
+
 async function expectPhase({ cluster, client, redis }: FixtureCluster, phase: Phase, facts: PhaseFacts): Promise<void> {
   const items = (await client.listPage({ prefix: `${phase}/` })).items;
   expect(items.map(({ key, value }) => [key.toString('latin1'), value?.toString('latin1')])).toEqual([
@@ -233,6 +241,7 @@ describe.each(RELEASED)('$name', ({ directory, facts, isNewest, start }) => {
     expect((await started.client.get('logged/text')) !== null).toBe(phase === 'logged');
     if (facts.ancestor) await expectAncestors(started, [facts.clusterId, facts.ancestor]);
     for (const written of PHASES.slice(0, PHASES.indexOf(phase) + 1)) {
+      await expectLockFree(started, written, facts[written]);
       await expectPhase(started, written, facts[written]);
       await expectWritable(started, written, facts[written]);
       if (facts.hasLevel5) await expectLevel5Phase(started, written);
@@ -244,6 +253,7 @@ describe.each(RELEASED)('$name', ({ directory, facts, isNewest, start }) => {
     await started.quorate('restore', join(directory, 'backup'));
     if (facts.ancestor) await expectAncestors(started, [facts.clusterId, facts.ancestor]);
     for (const phase of PHASES) {
+      await expectLockFree(started, phase, facts[phase]);
       await expectReplayed(started, phase, facts[phase]);
       await expectPhase(started, phase, facts[phase]);
       await expectWritable(started, phase, facts[phase]);

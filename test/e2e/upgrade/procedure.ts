@@ -7,6 +7,7 @@ import { keysNamed } from '../support/keys.ts';
 import { type LocalCluster, type LocalNode, until } from '../support/local-cluster.ts';
 import { countShared } from '../support/shared-commits.ts';
 import { clusterForTest, failure, outputOf, runOn } from '../support/test-cluster.ts';
+import { endHeldLeases, expectLeasesHeld, holdLeases } from './held-leases.ts';
 import {
   SETTINGS,
   useDrains,
@@ -100,12 +101,14 @@ export async function upgradeFrom(release: Release, { skip }: Pick<TestContext, 
   const [n1, n2, n3] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
   const prepared = await prepareLevel4(cluster);
   const firstPlan = await prepareLevel5(cluster);
+  const leases = await holdLeases(cluster);
 
   // n2 does not lead the controller after a restart, so the version of the other two nodes does.
   await restart(n2, 'new');
   expect(await observeMixed()).toBe('old');
   await useLevel4Features(cluster, prepared, { upgraded: n2, old: n1 });
   await expectLevel6Off(cluster, { upgraded: n2, old: n1 });
+  await expectLeasesHeld(cluster, leases);
   await restart(n1, 'new');
   await restart(n3, 'new');
 
@@ -115,6 +118,7 @@ export async function upgradeFrom(release: Release, { skip }: Pick<TestContext, 
   await useLevel4Features(cluster, prepared, { upgraded: n1, old: n2 });
   await useLevel5Features(cluster, firstPlan, { upgraded: n1, old: n2 });
   await expectLevel6Off(cluster, { upgraded: n1, old: n2 });
+  await expectLeasesHeld(cluster, leases);
   expect(await runOn(cluster, ['upgrade', 'finalize'])).toMatchObject(failure('n2'));
   await outputOf(cluster, ['verify', '--watch']);
   await useLevel2Features(cluster);
@@ -128,6 +132,8 @@ export async function upgradeFrom(release: Release, { skip }: Pick<TestContext, 
   expect(await countShared(cluster, 'commits')).toBeGreaterThan(0);
   await useSetsAndLocks(cluster, n1);
   await useLevel6Features(cluster);
+  await expectLeasesHeld(cluster, leases);
+  await endHeldLeases(cluster, leases);
   // The backup continues its target.
   await useRestorePoints(cluster, 'stored/98');
   await traffic.progress();
