@@ -1,11 +1,15 @@
 /** Schemas and schema helpers shared by the route declarations. */
 import * as z from 'zod';
 import { MAX_KEY_CHARS, NODE_ID } from '../limits/cluster-limits.ts';
+import { memoize } from '../memoize.ts';
 
 /** The type that a schema parses to, made deeply read-only. */
 export type Infer<Schema> = Immutable<z.output<Schema>>;
 
 type Immutable<T> = T extends Uint8Array ? T : { readonly [K in keyof T]: Immutable<Exclude<T[K], undefined>> };
+
+/** Returns an equivalent schema that takes valid input several times as fast. It is generated on first use. */
+export const compiled = memoize((schema: z.ZodType) => z.compile(schema)) as <T>(schema: z.ZodType<T>) => z.ZodType<T>;
 
 /** The named schemas of the OpenAPI document. */
 export const components = z.registry<{ id: string }>();
@@ -30,7 +34,7 @@ export function boundedArray<Item extends z.ZodType>(item: Item, max = Number.PO
   return z.preprocess((value: z.input<Item>[], context) => {
     if (!Array.isArray(value)) return value;
     if (value.length > max) return context.addIssue(`must have at most ${max} elements`);
-    const invalid = value.findIndex((element) => !z.validate(item, element));
+    const invalid = value.findIndex((element) => !z.validate(compiled(item), element));
     return invalid < 0 ? value : value.slice(0, invalid + 1);
   }, array);
 }

@@ -1,4 +1,5 @@
 /** Matches a request to a data route, validates and authorizes it, and runs it, independently of sockets. */
+import { compiled } from '../../../api/admin/schemas.ts';
 import { type Caller, TAKEOVER_DENIED } from '../../../api/auth/access.ts';
 import type { KvService } from '../../../api/index.ts';
 import { UNCOUNTED_BYTES, workOf } from '../../../api/limits/allowance.ts';
@@ -193,7 +194,7 @@ async function runInTurn(
 function inputOf({ route, head, input }: Accepted, body: Buffer): Parsed<unknown> {
   if (typeof route.body !== 'object') return { ok: true, value: input };
   const json = parseJson(body, route.jsonValuesMax);
-  const valid = json.ok ? validate(route.body, json.value, 'invalid_body') : json;
+  const valid = json.ok ? validate(compiled(route.body), json.value, 'invalid_body') : json;
   if (valid.ok) return route.parse(head, valid.value);
   const advice = route.bodyAdvice?.(head);
   return advice === undefined ? valid : fail('invalid_body', `${valid.error.detail}; ${advice}`);

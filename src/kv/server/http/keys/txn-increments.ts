@@ -72,11 +72,15 @@ class CombinedBranch {
   }
 }
 
+type Transact = (txn: TxnRequest) => Promise<TxnOutcome>;
+
+const isCounting = ({ kind }: TxnOp): boolean => kind === 'incr' || kind === 'append';
+
 /** Runs a transaction with one increment for each counter of a branch, and returns the outcome of the requested form. */
-export async function withCombinedIncrements(
-  txn: TxnRequest,
-  transact: (txn: TxnRequest) => Promise<TxnOutcome>,
-): Promise<TxnOutcome> {
+export const withCombinedIncrements = (txn: TxnRequest, transact: Transact): Promise<TxnOutcome> =>
+  txn.success.some(isCounting) || txn.failure.some(isCounting) ? combine(txn, transact) : transact(txn);
+
+async function combine(txn: TxnRequest, transact: Transact): Promise<TxnOutcome> {
   const success = new CombinedBranch('success', txn.success);
   const failure = new CombinedBranch('failure', txn.failure);
   const outcome = await transact({ ...txn, success: success.ops, failure: failure.ops });

@@ -88,8 +88,7 @@ export const txnRoute = defineRoute({
     if (!success.ok) return success;
     const failure = parseBranch(body.failure ?? [], 'failure', valueBytes, idempotencyScope);
     if (!failure.ok) return failure;
-    const entries = Math.max(success.value.filter(isAppend).length, failure.value.filter(isAppend).length);
-    const size = new Set([...compare, ...success.value, ...failure.value].map(nameOf)).size + entries;
+    const size = sizeOf(compare, success.value, failure.value);
     if (size > MAX_TXN_KEYS) {
       return fail('invalid_body', `compare, success and failure: have ${size} keys; the limit is ${MAX_TXN_KEYS}`);
     }
@@ -142,6 +141,14 @@ export const txnRoute = defineRoute({
     respond(jsonResponse(200, Buffer.concat([Buffer.from(head), ...results, Buffer.from(tail)]), kv.epoch()));
   },
 });
+
+/** Counts the distinct keys and the new entries of logs. A result of at most `MAX_NARROW_TXN_KEYS` may be too high. */
+function sizeOf(compare: readonly Compare[], success: readonly KvRequest[], failure: readonly KvRequest[]): number {
+  const most = compare.length + 2 * (success.length + failure.length);
+  if (most <= MAX_NARROW_TXN_KEYS) return most;
+  const entries = Math.max(success.filter(isAppend).length, failure.filter(isAppend).length);
+  return new Set([...compare, ...success, ...failure].map(nameOf)).size + entries;
+}
 
 /** Lets a mirror's transaction write its read-only prefix. Below feature level 6, no prefix is read-only. */
 function markMirror(kv: KvService, txn: TxnRequest): TxnRequest {
@@ -216,7 +223,7 @@ const nameOf = ({ key }: { readonly key: Buffer }): string => key.toString('lati
 
 function parseBranch(inputs: readonly Op[], field: string, valueBytes: number, scope: string): Result<KvRequest[]> {
   const ops = parseOps(inputs, field, valueBytes, undefined, scope);
-  if (!ops.ok) return ops;
+  if (!ops.ok || inputs.length === 0) return ops;
   const written = new Map<string, KvRequest>();
   for (const [i, op] of ops.value.entries()) {
     if (op.kind === 'get') continue;
