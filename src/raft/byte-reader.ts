@@ -82,6 +82,11 @@ export class ByteReader {
     return this.#buffer.subarray(at, at + bytes);
   }
 
+  /** Returns the bytes that have been read since an earlier `offset`. */
+  since(offset: number): Buffer {
+    return this.#buffer.subarray(offset, this.#offset);
+  }
+
   bytes16(field: string): Buffer {
     return this.raw(this.u16(field), field);
   }

@@ -490,8 +490,9 @@ export interface StateMachine {
   /**
    * Checks a proposal on the leader. Returns null to append it, or the result for its proposer to keep it out of the
    * log. Must refuse whatever `apply` cannot decode, because such an entry would stop every replica.
+   * @param decoded the command, if its proposer has it in the form that the machine would decode
    */
-  screen?(data: Uint8Array): unknown;
+  screen?(data: Uint8Array, decoded?: unknown): unknown;
   /**
    * True if followers may apply the command up to a heartbeat interval after its commit, unless they serve a read or
    * `Replica.keepCurrent` was called. Default: false. Must not throw.
@@ -510,8 +511,9 @@ export interface StateMachine {
   /**
    * Applies a committed entry and returns the result for its proposer. Throws `UnsupportedFormatError` if it cannot
    * decode the entry: skipping it would make this replica diverge from those that can.
+   * @param isAwaited false if nobody on this replica waits for the result, which may then be incomplete
    */
-  apply(entry: Entry): unknown;
+  apply(entry: Entry, isAwaited: boolean): unknown;
   /** Called after each round of entries, before their proposers get the results. */
   endRound(): void;
   /** Called before the rows of one or more rounds are written as an atomic batch. Adds rows that summarize them. */

@@ -27,6 +27,8 @@ export const SHARED_COMMIT_VARIANTS: readonly Variant[] = [
   without('NEW_ID', 'PARTIAL'),
   without('SERVED', 'FROZEN_LOCK', BUSY_KEY_MOVES),
   without('SAME_VOTE', 'PARTIAL'),
+  without('INDEPENDENT', 'STALE'),
+  without('LOCKED_MEMBERS', 'STALE'),
   without('OUTDATED', 'STALE'),
   without('UNLOCKED_READ', 'STALE'),
   without('LOCAL_FAILURE', 'STALE'),

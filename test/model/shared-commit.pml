@@ -6,6 +6,8 @@
  * two members: any two requests in the first, and both requests in the second. A request thus meets its retry in one
  * commit or in two.
  *
+ * The participant evaluates a member that has the busy key to itself. Otherwise it votes with the key's value.
+ *
  * A write appends the request's number to the value as a digit. A value therefore shows the order of its writes, and
  * also serves as the revision. `latest` has the values that a single copy of the data would have.
  *
@@ -95,6 +97,13 @@ hidden byte m, r, busy;
 #define wasAdmitted true
 #else
 #define wasAdmitted (lockedMember(P, m) != 0)
+#endif
+#if defined(NO_INDEPENDENT)
+#define isAlone(able) true
+#elif defined(NO_LOCKED_MEMBERS)
+#define isAlone(able) (able != 3)
+#else
+#define isAlone(able) (lockedMember(P, 0) == 0 || lockedMember(P, 1) == 0)
 #endif
 #ifdef NO_OUTDATED
 #define isFalse (expected != value[P])
@@ -259,7 +268,8 @@ inline txnLock(able, isHeard) {
   :: else
   fi;
   if
-  :: isHeard -> heard = true; votedValue = value[P]; votedIndex = (lock[P] == ID -> lockIndex[P] : 0)
+  :: isHeard ->
+     heard = true; votedValue = value[P]; evaluated = isAlone(able); votedIndex = (lock[P] == ID -> lockIndex[P] : 0)
   :: else
   fi;
   checkAll()
@@ -267,7 +277,7 @@ inline txnLock(able, isHeard) {
 
 /* Clears what no later step reads, which merges equivalent states. */
 inline dropVotes() {
-  heard = false; vote[0] = 0; vote[1] = 0; votedValue = 0;
+  heard = false; vote[0] = 0; vote[1] = 0; votedValue = 0; evaluated = false;
   if :: !decided -> votedIndex = 0 :: else fi
 }
 
@@ -289,6 +299,8 @@ inline txnCommit(able) {
 #endif
           answer(failure(votedValue))
        :: else ->
+          /* The participant has evaluated its part on the value that it had locked, whatever other members do. */
+          if :: evaluated -> busy = votedValue :: else fi;
           evaluate(chosen[m]);
 #ifndef NO_EARLIER_WRITES
           if :: chosen[m] -> busy = appended(busy, r) :: else fi
@@ -324,6 +336,7 @@ proctype Attempt(byte t) {
   bool heard;
   mtype vote[2];
   byte votedValue, votedIndex;
+  bool evaluated;      /* the vote has the participant's evaluation instead of the value */
   bool inLog;          /* txn_commit is appended, but not yet applied */
   bool decided;        /* the home stores the decision */
   bool chosen[2];      /* the members whose writes the participant must replay */

@@ -40,6 +40,10 @@ export interface NodeComponents {
   readonly lockQueues: LockQueues;
   readonly heldWrites: HeldWrites;
   readonly throttle: Throttle;
+  /** Returns the total time for which the event loop has been busy. */
+  readonly busyMs: () => number;
+  /** Reports an unexpected exception of a background task. */
+  readonly failed: (error: unknown) => void;
   readonly isDown: (node: NodeId) => boolean;
   readonly controllerNodes: () => readonly NodeId[];
   readonly proposalClockOf: (group: GroupId) => ProposalClock;

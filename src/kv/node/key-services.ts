@@ -67,9 +67,12 @@ export class KeyServices {
     context.lockQueues.onWait = (key) => this.meter.countWait(key);
     const proposer = new Proposer({ clock, diskGuard, proposalClockOf });
     // The lease service is created last, because it needs the router. See `BeforePart`.
-    this.transactions = new Transactions(context, proposer, this.meter, (replica, part) =>
-      this.coordination.expiry.releaseEndedLocks(replica, part),
-    );
+    this.transactions = new Transactions({
+      ...context,
+      proposer,
+      load: this.meter,
+      beforePart: (replica, part) => this.coordination.expiry.releaseEndedLocks(replica, part),
+    });
     const executor = new LocalExecutor({
       diskGuard,
       load: this.meter,

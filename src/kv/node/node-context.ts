@@ -40,10 +40,7 @@ const PLAN_WORK_TIMEOUT_MS = 2_000;
 
 /** For the wiring in this folder only. The options type of each service names the members that it needs. */
 export interface NodeContext extends NodeComponents {
-  readonly busyMs: NodePorts['busyMs'];
   readonly engines: NodePorts['engines'];
-  /** Logs an unexpected error of a background task. */
-  readonly failed: (error: unknown) => void;
   readonly idempotencyChecks: IdempotencyChecks;
   readonly diskGuard: DiskSpaceGuard;
   readonly markers: Markers;

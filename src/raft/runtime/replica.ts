@@ -408,14 +408,15 @@ export class Replica {
 
   // ---- Inputs
 
-  propose(data: Uint8Array, waiter: ProposalWaiter): void {
+  /** @param decoded see `StateMachine.screen` */
+  propose(data: Uint8Array, waiter: ProposalWaiter, decoded?: unknown): void {
     if (!this.isLeader) {
       this.#env.stats.failedProposals.not_leader++;
       waiter.rejected('not_leader');
       return;
     }
     const kept = this.#blocks.keep(data);
-    const refusal = this.machine.screen?.(kept) ?? null;
+    const refusal = this.machine.screen?.(kept, decoded) ?? null;
     if (refusal !== null) {
       waiter.applied(refusal, this.applied);
       return;

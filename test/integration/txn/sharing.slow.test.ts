@@ -78,6 +78,24 @@ describe('a shared commit', () => {
     expect([results, [...commits.values()]]).toMatchObject([[{ value: '40' }, { value: '42' }], [2]]);
   });
 
+  it('passes on a value that is long only if a member reads it', async () => {
+    const value = 'v'.repeat(5_000);
+    const logged = new Set<string>();
+    onApply((command) => {
+      for (const part of command.kind === 'txn_commit' ? command.parts : [])
+        for (const op of part?.success ?? []) if (op.kind === 'put' && op.value.length > 0) logged.add(String(op.key));
+    });
+    const write = { success: [a, b, c].map((key) => ({ op: 'put', key, value })) };
+    const read = {
+      success: [
+        { op: 'delete', key: a },
+        { op: 'get', key: b },
+      ],
+    };
+    const [, { results } = {}] = await together(cluster, [[write], [read]]);
+    expect([results?.[1], [...logged], await values()]).toMatchObject([{ value }, [a, b], [null, value, value]]);
+  });
+
   it('applies a request and its retry once', async () => {
     const body = { compare: [{ key: b, value: '0' }], ...transfer(a, b) };
     const [first, retry, other] = await together(

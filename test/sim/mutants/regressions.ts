@@ -318,7 +318,7 @@ export const REGRESSIONS: readonly TestedMutant[] = [
     name: 'transaction-ignores-read-only',
     property: "only a mirror's transactions write its prefix",
     file: 'src/kv/storage/store/txn/execute.ts',
-    find: 'refuseReadOnly(state, key, op, part.mirroredPrefix)',
+    find: 'refuseReadOnly(state, key, op, mirroredPrefix)',
     replace: 'refuseReadOnly(state, key, op, Buffer.alloc(0))',
     test: ['test/sim/restore/mirror.slow.test.ts', 'promotes the source at one instant'],
   },

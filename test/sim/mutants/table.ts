@@ -205,8 +205,8 @@ export const SIMULATED_MUTANTS: readonly SimulatedMutant[] = [
     name: 'refused-branch-applied',
     property: 'a transaction whose increment is out of range changes nothing',
     file: 'src/kv/storage/store/txn/conclude.ts',
-    find: 'if (refusal !== null) return refusal;',
-    replace: "if (refusal !== null && refusal.code !== 'out_of_range') return refusal;",
+    find: 'if (isRefused) return',
+    replace: "if (isRefused && refusalIn(results, branch).code !== 'out_of_range') return",
   },
   {
     name: 'session-index-ignored',
@@ -757,10 +757,11 @@ export const SIMULATED_MUTANTS: readonly SimulatedMutant[] = [
     name: 'aborted-append-uses-position',
     property: 'an append whose comparison is false leaves no gap in its log',
     file: 'src/kv/storage/store/txn/execute.ts',
-    find: 'const holds = part.compare.every(matches);',
-    replace: `const holds = part.compare.every(matches);
-      const aborted = holds || copies ? undefined : part.success.find(({ kind }) => kind === 'append');
-      if (aborted) applyWrite(open(aborted.key), { ...aborted, kind: 'incr', by: 1n });`,
+    find: 'run(ops: readonly TxnOp[], needsValues = true): StepResult[] | null {',
+    replace: `run(ops: readonly TxnOp[], needsValues = true): StepResult[] | null {
+      const isAborted = ops === this.#part.failure && !this.#copies && !this.holds();
+      const aborted = isAborted ? this.#part.success.find(({ kind }) => kind === 'append') : undefined;
+      if (aborted) applyWrite(this.#keyOf(aborted), { ...aborted, kind: 'incr', by: 1n });`,
     caughtBy: 'logs: ',
     faults: [],
     seconds: 30,

@@ -12,3 +12,6 @@ export function expiryTimeFault(unixMs: number): string | null {
   // Any present date in seconds has ten digits. As milliseconds it lies in 1970, and the write would delete the key.
   return unixMs >= 1e9 && unixMs < 1e10 ? 'must be in milliseconds, but looks like seconds' : null;
 }
+
+/** Returns the earlier of two expiry times, of which 0 means never. */
+export const earlierExpiry = (aMs: number, bMs: number): number => Math.min(aMs || bMs, bMs || aMs);

@@ -371,14 +371,14 @@ export type TxnOp = WriteCommand | { readonly kind: 'get'; readonly key: Uint8Ar
 export interface TxnRequest {
   readonly compare: readonly Compare[];
   /** Further comparisons. Absent instead of empty. */
-  readonly ranges?: readonly RangeCompare[];
+  readonly ranges?: readonly RangeCompare[] | undefined;
   readonly success: readonly TxnOp[];
   readonly failure: readonly TxnOp[];
   readonly idempotency: Idempotency | null;
   /** If true, `MAX_TXN_STORED_BYTES` applies. Set for a wide transaction. */
   readonly limitsStoredBytes?: boolean;
   /** The transaction comes from the mirror of this prefix, and may write it although it is read-only. */
-  readonly mirroredPrefix?: Buffer;
+  readonly mirroredPrefix?: Buffer | undefined;
   /** Lets a read-only transaction wait for memory before it exceeds `MAX_TXN_RESULT_BYTES`. An error ends the read. */
   readonly beforeLargeRead?: () => Promise<ApiError | null>;
 }

@@ -92,6 +92,8 @@ class Reserved {
   }
 }
 
+const NOTHING_RESERVED = new Reserved();
+
 const isWide = ({ keys }: LockRequest): boolean => keys.length > MAX_NARROW_TXN_KEYS;
 
 export class LockQueue {
@@ -136,6 +138,10 @@ export class LockQueue {
 
   /** Calls either `proceed` or `giveUp` once, possibly synchronously. */
   enter(request: LockRequest, mayWait: boolean): void {
+    if (this.#waiting.length === 0 && !this.#mustWait(request, NOTHING_RESERVED)) {
+      this.#grant(request);
+      return request.proceed();
+    }
     const entry: Waiting = { request, isFresh: trackAge(this.#clock), timer: null };
     const after = this.#waiting.findLastIndex((other) => other.request.startedMs <= request.startedMs);
     this.#waiting.splice(after + 1, 0, entry);
@@ -250,6 +256,7 @@ export class LockQueue {
 
   #advance(): void {
     for (const { slots, drained } of this.#drains) if (!this.#hasLocksIn(slots)) drained();
+    if (this.#waiting.length === 0) return;
     for (const { request, timer, isFresh } of this.#takeRunnable()) {
       timer?.cancel();
       if (isFresh()) {
@@ -269,19 +276,22 @@ export class LockQueue {
     const runnable: Waiting[] = [];
     const reserved = new Reserved();
     for (const entry of this.#waiting.splice(0)) {
-      const { keys, ranges, takesLocks, pinsKeys, readsValues } = entry.request;
       if (this.#mustWait(entry.request, reserved)) {
         reserved.add(entry.request);
         this.#waiting.push(entry);
         continue;
       }
-      if (readsValues) this.#reading++;
-      if (pinsKeys) this.#pin(keys, 1);
-      if (takesLocks) for (const { name, slot } of keys) this.#claimed.set(name, slot);
-      if (takesLocks && ranges !== undefined) this.#claimedRanges.add(ranges);
+      this.#grant(entry.request);
       runnable.push(entry);
     }
     return runnable;
+  }
+
+  #grant({ keys, ranges, takesLocks, pinsKeys, readsValues }: LockRequest): void {
+    if (readsValues) this.#reading++;
+    if (pinsKeys) this.#pin(keys, 1);
+    if (takesLocks) for (const { name, slot } of keys) this.#claimed.set(name, slot);
+    if (takesLocks && ranges !== undefined) this.#claimedRanges.add(ranges);
   }
 
   #mustWait({ keys, ranges, takesLocks, readsValues }: LockRequest, reserved: Reserved): boolean {

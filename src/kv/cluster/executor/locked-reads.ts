@@ -14,8 +14,11 @@ import { awaitApplied } from '../rpc/waiting.ts';
 import { LOCK_WAIT_MS } from './lock-queue.ts';
 
 /** Resolves to true when `holder` has released its locks, or to false after `LOCK_WAIT_MS` or if the replica halts. */
-export const awaitUnlock = (clock: Clock, replica: Replica, holder: Prepared): Promise<boolean> =>
-  awaitApplied(clock, replica, LOCK_WAIT_MS, (listener) => kvMachineOf(replica).txns.onUnlock(holder, listener));
+export function awaitUnlock(clock: Clock, replica: Replica, holder: Prepared): Promise<boolean> {
+  // A follower would otherwise learn only with the next append or heartbeat that the release has committed.
+  void replica.keepCurrent();
+  return awaitApplied(clock, replica, LOCK_WAIT_MS, (listener) => kvMachineOf(replica).txns.onUnlock(holder, listener));
+}
 
 /**
  * Waits for the locks in a key range, and resolves to null once they are released. If keys stay locked, resolves to the

@@ -9,6 +9,7 @@ import {
   hasExpiryTime,
   hasTtl,
   isKeyWrite,
+  type KvCommand,
   type KvResult,
   levelOf,
   setTimestamp,
@@ -28,6 +29,8 @@ export interface KeyWriteWaiter extends ProposalWaiter {
   readonly span?: Span | undefined;
   /** The monotonic time from which the write is rejected as `late` instead of proposed. */
   readonly deadlineMs?: number | undefined;
+  /** The command, if the proposer has built it from decoded parts. The leader then need not decode it again. */
+  readonly decoded?: KvCommand;
   applied(result: KvResult): void;
   rejected(reason: Rejection): void;
 }
@@ -73,8 +76,10 @@ export class Proposer {
       const storedBytes = kvMachineOf(replica).averageBytes(slot);
       if (writes.push({ command: entry, storedBytes, deadlineMs, waiter: traced }) === 1)
         this.#collected.set(replica, writes);
+    } else if (needsConversion) {
+      this.#append(replica, entry, traced);
     } else {
-      this.#append(replica, entry === command && buffer === 'shared' ? Buffer.from(entry) : entry, traced);
+      this.#append(replica, buffer === 'shared' ? Buffer.from(entry) : entry, traced, waiter.decoded);
     }
   }
 
@@ -93,9 +98,9 @@ export class Proposer {
     return proposalClockOf(replica.group).mustDefer(command, machine.clockMs) ? 'clock_unsynced' : null;
   }
 
-  #append(replica: Replica, entry: Buffer, waiter: ProposalWaiter): void {
+  #append(replica: Replica, entry: Buffer, waiter: ProposalWaiter, decoded?: KvCommand): void {
     setTimestamp(entry, this.#options.proposalClockOf(replica.group).next(kvMachineOf(replica).clockMs));
-    replica.propose(entry, waiter);
+    replica.propose(entry, waiter, decoded);
   }
 
   /**

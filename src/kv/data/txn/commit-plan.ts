@@ -50,26 +50,26 @@ export interface PlanInput {
   readonly isSlow: (shard: GroupId) => boolean;
 }
 
-const shardsOf = (keys: readonly PlannedKey[]): GroupId[] =>
-  [...new Set(keys.map(({ shard }) => shard))].sort((a, b) => a - b);
+const shardsOf = (keys: readonly Pick<PlannedKey, 'shard'>[]): GroupId[] =>
+  keys.length === 0 ? [] : [...new Set(keys.map(({ shard }) => shard))].sort((a, b) => a - b);
 
 /** Returns the plan for one attempt of a transaction, and the keys whose conflicts make the attempt wait for locks. */
 export function planCommit({ home, keys, refuter, budgetMs, slowAfterMs, isSlow }: PlanInput): {
   readonly plan: CommitPlan;
   readonly contendedKeys: readonly PlannedKey[];
 } {
-  const shards = refuter === undefined ? shardsOf(keys) : [refuter];
   const conflicted = refuter === undefined ? keys.filter(({ state }) => state !== undefined) : [];
   // If several keys have had conflicts, the remaining keys are likely to be contended too. Finding those keys one by
   // one would waste an attempt each, so the transaction waits on all of its shards.
   const waitsEverywhere = conflicted.length > 1;
   const contendedKeys = conflicted.filter(({ state }) => waitsEverywhere || state !== 'conflicted');
-  const contended = waitsEverywhere ? shards : shardsOf(contendedKeys);
+  const contended = shardsOf(waitsEverywhere ? keys : contendedKeys);
   // A commit takes `slowAfterMs` to find out that one of its shards is slow. A transaction with a short timeout cannot
   // afford that for a shard that it does not need. Awaiting all of its shards puts them into the plan, so that it
   // shares a commit only with transactions on the same shards.
   const isUrgent = budgetMs < 2 * slowAfterMs;
-  const awaited = shards.filter((shard) => shard !== home && (isUrgent || isSlow(shard)));
+  const asked = refuter === undefined ? keys : [{ shard: refuter }];
+  const awaited = shardsOf(asked.filter(({ shard }) => shard !== home && (isUrgent || isSlow(shard))));
   const isStuck = contendedKeys.some(({ state }) => state === 'stuck');
   return { plan: { home, contended, awaited, isStuck, isUrgent }, contendedKeys };
 }

@@ -7,10 +7,9 @@
  * shares the queue's next commit with the other transactions that have arrived meanwhile.
  */
 import type { Clock } from '../../../raft/index.ts';
-import { slotOfKey } from '../../../shardctrl/index.ts';
 import { valueBytesOf } from '../../api/data/op-traits.ts';
 import { withTimeout } from '../../cluster/rpc/waiting.ts';
-import { appendsOf, type TxnPart } from '../../storage/store/index.ts';
+import { appendsOf, lockKeyOf, type TxnPart } from '../../storage/store/index.ts';
 import type { CommitPlan } from './commit-plan.ts';
 import type { Member } from './shared-commit.ts';
 
@@ -47,7 +46,7 @@ export const mayShare = (txn: TxnPart): boolean =>
   !txn.limitsStoredBytes &&
   txn.ranges === undefined &&
   weightOf(txn) <= MAX_MEMBER_WEIGHT &&
-  new Set(appendsOf(txn).map(({ key }) => slotOfKey(key))).size <= 1;
+  appendsOf(txn).every((op, _, [first]) => lockKeyOf(op).slot === lockKeyOf(first!).slot);
 
 /** Runs one shared commit. It must give every member a result, and never reject. */
 type Run = (plan: CommitPlan, members: readonly Member[]) => Promise<void>;
@@ -69,7 +68,7 @@ export class CommitQueues {
   /** Queues the member with those whose plan is equal. Returns true if it has to wait for an earlier commit. */
   add(plan: CommitPlan, member: Member): boolean {
     // A `Map` compares objects by identity, so it needs the plan's content as its key.
-    const name = JSON.stringify(plan);
+    const name = `${plan.home} ${plan.contended} ${plan.awaited} ${plan.isStuck} ${plan.isUrgent}`;
     if (this.#queues.get(name)?.push(member)) return true;
     const waiting = [member];
     this.#queues.set(name, waiting);

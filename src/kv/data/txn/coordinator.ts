@@ -9,13 +9,13 @@
  * A result of `blocked` means that nothing was applied. The router that sent the transaction then retries it until the
  * request's deadline. See docs/design/transactions.md.
  */
-import type { GroupId, Replica, ReplicaHost } from '../../../raft/index.ts';
-import { inSpan, type Span } from '../../api/telemetry/tracing.ts';
+import type { GroupId, Replica } from '../../../raft/index.ts';
 import type { KeyMatcher } from '../../cluster/executor/held-writes.ts';
 import type { TxnCoordinator } from '../../cluster/executor/local-executor.ts';
 import type { KeyWriteWaiter } from '../../cluster/executor/proposer.ts';
 import { kvMachineOf, readState } from '../../cluster/replica/state-access.ts';
 import {
+  type Blocked,
   hasSmallRanges,
   isRefutable,
   LOCKED,
@@ -25,12 +25,12 @@ import {
   txnName,
 } from '../../storage/store/index.ts';
 import { type CommitPlan, planCommit } from './commit-plan.ts';
+import { runByPlan } from './commit-policy.ts';
 import { CommitQueues, mayShare } from './commit-queues.ts';
-import { BusyKeys, SlowShards } from './obstacles.ts';
 import { LEADERSHIP_LOST, MAX_UNFINISHED_BYTES, type Proposed, seemsRefuted } from './participant.ts';
-import { type Member, type MemberResult, SharedCommit, type SharedCommitServices } from './shared-commit.ts';
+import { type Member, type MemberResult, SharedCommit } from './shared-commit.ts';
 import { type Locking, SoloCommit } from './solo-commit.ts';
-import { Transaction } from './transaction.ts';
+import { type CommitServices, Transaction } from './transaction.ts';
 
 /** Limit on the transactions across shards that this node coordinates at once. */
 const MAX_RUNNING = 4_096;
@@ -46,31 +46,14 @@ const MAX_RETRY_MS = 1_500;
 const MAX_ATTEMPTS = 16;
 const OVERLOADED: Proposed = { kind: 'rejected', reason: 'overloaded' };
 
-export interface CoordinatorOptions extends Omit<SharedCommitServices, 'busyKeys' | 'slowShards'> {
-  readonly host: ReplicaHost;
-  /** Reports an unexpected exception. */
-  readonly failed: (error: unknown) => void;
-  /** Returns the total time for which the event loop has been busy. */
-  readonly busyMs: () => number;
-  /** Returns the cluster time. */
-  readonly nowMs: () => number;
-}
+type Outcome = Blocked['cause'] | 'committed' | 'deferred' | 'rejected' | 'unknown';
 
-/** The initial counters of `Coordinator.attempts`, one for each outcome. */
-const NO_ATTEMPTS = {
-  committed: 0,
-  locked: 0,
-  slot_moving: 0,
-  unreachable: 0,
-  overloaded: 0,
-  disk_full: 0,
-  clock_unsynced: 0,
-  deferred: 0,
-  rejected: 0,
-  unknown: 0,
-};
+const noAttempts = (): Record<Outcome, number> => ({
+  ...{ committed: 0, locked: 0, slot_moving: 0, unreachable: 0, overloaded: 0 },
+  ...{ disk_full: 0, clock_unsynced: 0, deferred: 0, rejected: 0, unknown: 0 },
+});
 
-function outcomeOf(result: MemberResult): keyof typeof NO_ATTEMPTS {
+function outcomeOf(result: MemberResult): Outcome {
   if (result.kind === 'blocked') return result.cause;
   if (result.kind === 'deferred' || result.kind === 'too_large') return 'deferred';
   return result.kind === 'committed' || result.kind === 'unknown' ? result.kind : 'rejected';
@@ -81,26 +64,19 @@ export class Coordinator implements TxnCoordinator {
    * Counts attempts by mode and outcome. `single` is one log entry. Across shards, `ordered` waits for locks, and
    * `parallel` does not.
    */
-  readonly attempts = { single: { ...NO_ATTEMPTS }, parallel: { ...NO_ATTEMPTS }, ordered: { ...NO_ATTEMPTS } };
+  readonly attempts = { single: noAttempts(), parallel: noAttempts(), ordered: noAttempts() };
   /** Counts the shared commits, and the transactions in them. */
   readonly shared = { commits: 0, members: 0 };
-  readonly #options: CoordinatorOptions & SharedCommitServices;
-  readonly #busyKeys: BusyKeys;
+  readonly #options: CommitServices;
   readonly #queues: CommitQueues;
   /** The `txnName` of each two-phase commit that this node is coordinating. */
   readonly #running = new Set<string>();
   /** The transactions across shards, from their arrival to their result. */
   readonly #results = new Map<Transaction, Promise<Proposed>>();
 
-  constructor(options: CoordinatorOptions) {
-    const { clock } = options;
-    this.#busyKeys = new BusyKeys(clock);
-    this.#options = {
-      ...options,
-      busyKeys: this.#busyKeys,
-      slowShards: new SlowShards(clock),
-    };
-    this.#queues = new CommitQueues(clock, options.busyMs, (plan, members) => this.#runSharedCommit(plan, members));
+  constructor(options: CommitServices) {
+    this.#options = options;
+    this.#queues = new CommitQueues(options.clock, options.busyMs, (plan, members) => this.#runShared(plan, members));
   }
 
   /** True while this node coordinates the attempt. Recovery must not abort the attempt during that time. */
@@ -125,19 +101,18 @@ export class Coordinator implements TxnCoordinator {
       else if (result.kind === 'rejected') waiter.rejected(result.reason);
       else waiter.applied(result);
     };
-    const onError = (error: unknown): void => {
-      failed(error);
-      waiter.unknown();
-    };
     // The first result counts: either the transaction gives up at its deadline, or `#run` ends.
-    const run = (span: Span | undefined) =>
-      new Promise<Proposed>((resolve, reject) => {
-        this.#run(new Transaction(clock, { home, txn, span, deadlineMs: waiter.deadlineMs }, resolve)).then(
-          resolve,
-          reject,
-        );
-      });
-    inSpan(waiter.span?.child('txn'), run).then(respond, onError).catch(failed);
+    const span = waiter.span?.child('txn');
+    const { promise, resolve } = Promise.withResolvers<Proposed>();
+    span?.endWith(promise);
+    promise.then(respond).catch(failed);
+    const transaction = new Transaction(clock, { home, txn, span, deadlineMs: waiter.deadlineMs }, resolve);
+    this.#run(transaction).then(resolve, (error) => resolve(this.#failed(error)));
+  }
+
+  #failed(error: unknown): Proposed {
+    this.#options.failed(error);
+    return { kind: 'unknown' };
   }
 
   /** Chooses between one log entry on the home and a two-phase commit. */
@@ -146,13 +121,8 @@ export class Coordinator implements TxnCoordinator {
     const { home, txn } = transaction;
     const isLocal = transaction.isLocal(maps) && hasSmallRanges(txn);
     const runAtHome = async (isRefuted: boolean): Promise<Proposed> => {
-      const result = await participant.acquire(
-        home,
-        { kind: 'txn', part: txn, shard: home.group },
-        true,
-        transaction,
-        isRefuted,
-      );
+      const command = { kind: 'txn', part: txn, shard: home.group } as const;
+      const result = await participant.acquire(home, command, true, transaction, isRefuted);
       this.attempts.single[outcomeOf(result)]++;
       return result;
     };
@@ -170,9 +140,8 @@ export class Coordinator implements TxnCoordinator {
   }
 
   async #runAcrossShards(transaction: Transaction): Promise<Proposed> {
-    const { txn } = transaction;
     if (this.#results.size >= MAX_RUNNING) return OVERLOADED;
-    const running = mayShare(txn) ? this.#runAsMember(transaction) : this.#runSolo(transaction);
+    const running = mayShare(transaction.txn) ? this.#runAsMember(transaction) : this.#runSolo(transaction);
     this.#results.set(transaction, running);
     try {
       return await running;
@@ -184,14 +153,15 @@ export class Coordinator implements TxnCoordinator {
 
   /** Joins one shared commit after another, until the transaction has a result or should return to its router. */
   async #runAsMember(transaction: Transaction): Promise<Proposed> {
-    const { clock, host, nowMs } = this.#options;
+    const { clock, host, clusterClock } = this.#options;
     const { home, txn, keys, deadlineMs = Number.POSITIVE_INFINITY } = transaction;
     const startedMs = clock.monotonicMs();
     if (startedMs >= deadlineMs) return { kind: 'rejected', reason: 'late' };
     // This request may be the retry of a transaction that has committed. The home has recorded that result under the
     // idempotency key, so look there first: the other shards may have become unavailable or full since.
     const recorded =
-      txn.idempotency && (await readState(host, home, (machine) => machine.recordedResult(txn, keys[0]!, nowMs())));
+      txn.idempotency &&
+      (await readState(host, home, (machine) => machine.recordedResult(txn, keys[0]!, clusterClock.nowMs())));
     if (recorded) return recorded;
     // Each shard gets one chance to refute the transaction. The home has had its chance in `#run`.
     const asked = new Set([home.group]);
@@ -218,7 +188,7 @@ export class Coordinator implements TxnCoordinator {
    */
   #findRefuter(transaction: Transaction, asked: ReadonlySet<GroupId>): GroupId | undefined {
     const { txn, keys } = transaction;
-    const states = isRefutable(txn) ? keys.flatMap(({ name }) => this.#busyKeys.stateOf(name) ?? []) : [];
+    const states = isRefutable(txn) ? keys.flatMap(({ name }) => this.#options.busyKeys.stateOf(name) ?? []) : [];
     if (states.length === 0) return undefined;
     return transaction.split(this.#options.maps).find(({ shard, part }) => {
       if (asked.has(shard) || part.compare.length === 0) return false;
@@ -229,39 +199,32 @@ export class Coordinator implements TxnCoordinator {
 
   /** Makes one attempt, in a commit that the transaction shares with other transactions that have the same plan. */
   async #attemptShared(transaction: Transaction, refuter: GroupId | undefined): Promise<MemberResult> {
-    const { maps, remote, slowShards, nowMs } = this.#options;
+    const { maps, outages, busyKeys, slowShards, clusterClock } = this.#options;
     const { home, txn, keys } = transaction;
+    const ownerOf = (slot: number): GroupId => transaction.ownerOf(slot, maps);
     const { plan, contendedKeys } = planCommit({
       home: home.group,
-      keys: keys.map(({ name, slot }) => ({
-        name,
-        shard: transaction.ownerOf(slot, maps),
-        state: this.#busyKeys.stateOf(name),
-      })),
+      keys: keys.map(({ name, slot }) => ({ name, shard: ownerOf(slot), state: busyKeys.stateOf(name) })),
       refuter,
-      budgetMs: nowMs() - txn.startedMs + transaction.remainingMs,
+      budgetMs: clusterClock.nowMs() - txn.startedMs + transaction.remainingMs,
       slowAfterMs: slowShards.timeoutMs,
-      isSlow: (shard) => slowShards.has(shard) || remote.isSuspect(shard),
+      isSlow: (shard) => slowShards.has(shard) || outages.isSuspect(shard),
     });
     const { contended, awaited } = plan;
-    transaction.obstacle = {
-      kind: 'blocked',
-      cause: contended.length > 0 ? 'locked' : 'unreachable',
-      shard: contended[0] ?? awaited[0] ?? home.group,
-    };
+    const cause = contended.length > 0 ? 'locked' : 'unreachable';
+    transaction.obstacle = { kind: 'blocked', cause, shard: contended[0] ?? awaited[0] ?? home.group };
     const result = await new Promise<MemberResult>((settle) => {
       const mustWait = this.#queues.add(plan, { transaction, refuter, settle });
       // A queue has formed, so the keys are still busy, although queued transactions cause no conflicts that show it.
-      if (mustWait) for (const { name } of contendedKeys) this.#busyKeys.renew(name);
+      if (mustWait) for (const { name } of contendedKeys) busyKeys.renew(name);
     });
-    this.attempts[contended.length > 0 ? 'ordered' : 'parallel'][
-      outcomeOf(transaction.hasGivenUp ? transaction.obstacle : result)
-    ]++;
+    const counts = this.attempts[contended.length > 0 ? 'ordered' : 'parallel'];
+    counts[outcomeOf(transaction.hasGivenUp ? transaction.obstacle : result)]++;
     return result;
   }
 
   /** Gives a shared commit its id, and runs it. Called by `CommitQueues`. */
-  async #runSharedCommit(plan: CommitPlan, members: readonly Member[]): Promise<void> {
+  async #runShared(plan: CommitPlan, members: readonly Member[]): Promise<void> {
     const { home } = members[0]!.transaction;
     const settleAll = (result: Proposed): void => {
       for (const { settle } of members) settle(result);
@@ -274,10 +237,9 @@ export class Coordinator implements TxnCoordinator {
     this.shared.members += members.length;
     this.#running.add(txnName(id));
     try {
-      await new SharedCommit(this.#options, home, id, plan, members).run();
+      await runByPlan(this.#options, new SharedCommit(this.#options, home, id, members), plan);
     } catch (error) {
-      this.#options.failed(error);
-      settleAll({ kind: 'unknown' });
+      settleAll(this.#failed(error));
     }
     this.#running.delete(txnName(id));
   }
@@ -287,9 +249,9 @@ export class Coordinator implements TxnCoordinator {
    * After a lock conflict, a second attempt waits for the locks on one shard after another.
    */
   async #runSolo(transaction: Transaction): Promise<Proposed> {
-    const { maps, remote } = this.#options;
+    const { maps, outages, remote } = this.#options;
     const parts = transaction.split(maps);
-    const shard = await remote.findUnreachable(parts.map((part) => part.shard).filter((id) => remote.isSuspect(id)));
+    const shard = await remote.findUnreachable(parts.map((part) => part.shard).filter((id) => outages.isSuspect(id)));
     if (shard !== null) return { kind: 'blocked', cause: 'unreachable', shard };
     const result = await this.#attemptSolo(transaction, parts, 'parallel');
     if (result.kind !== 'blocked' || result.cause !== 'locked') return result;

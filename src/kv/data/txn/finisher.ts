@@ -6,18 +6,12 @@
 import type { GroupId } from '../../../raft/index.ts';
 import { shardName } from '../../../shardctrl/index.ts';
 import { inSpan, type Span } from '../../api/telemetry/tracing.ts';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
+import type { Components } from '../../cluster/components.ts';
 import type { Decision, TxnId } from '../../storage/store/index.ts';
 import type { Command } from './participant.ts';
 import type { RemoteShards } from './txn-rpc.ts';
 
-interface FinisherOptions {
-  readonly remote: RemoteShards;
-  readonly maps: ShardMapCache;
-  readonly failed: (error: unknown) => void;
-}
-
-type Delivery = 'sending' | 'confirmed';
+type FinisherOptions = Components<'clock' | 'maps' | 'failed'> & { readonly remote: RemoteShards };
 
 /**
  * Returns the command that applies an outcome on `shard`. A decision lists the shards whose votes counted, each with
@@ -38,7 +32,7 @@ export class Finisher {
    * garbage collected once the home has deleted the decision. Confirmations are not replicated: a new leader sends the
    * decision to every participant again, which is harmless.
    */
-  readonly #deliveries = new WeakMap<Decision, Map<GroupId, Delivery>>();
+  readonly #deliveries = new WeakMap<Decision, Map<GroupId, 'sending' | 'confirmed'>>();
 
   constructor(options: FinisherOptions) {
     this.#options = options;
@@ -50,9 +44,11 @@ export class Finisher {
    *
    * The home must keep the decision until then. A participant that asks the home and finds no decision aborts, so the
    * transaction would be applied on some shards only.
+   * @param mayWait sends in the next turn of the event loop, in which the home starts its next commit. A finish then
+   *   shares the message and the append to the log with that commit's `txn_lock`.
    */
-  commit(id: TxnId, decision: Decision, span?: Span): boolean {
-    const { remote, maps, failed } = this.#options;
+  commit(id: TxnId, decision: Decision, span?: Span, mayWait = false): boolean {
+    const { clock, remote, maps, failed } = this.#options;
     const deliveries = this.#deliveries.getOrInsert(decision, new Map());
     const missing = decision.participants.filter(
       ([shard]) => deliveries.get(shard) !== 'confirmed' && !maps.retired.includes(shard),
@@ -61,8 +57,15 @@ export class Finisher {
       if (deliveries.has(shard)) continue;
       deliveries.set(shard, 'sending');
       const phase = span?.child('txn finish', { 'quorate.shard': shardName(shard) });
-      const sent = inSpan(phase, () => remote.send(shard, finishCommand(id, decision, shard), false, phase));
-      sent.then(({ kind }) => (kind === 'ok' ? deliveries.set(shard, 'confirmed') : deliveries.delete(shard)), failed);
+      const send = (): void => {
+        const sent = inSpan(phase, () => remote.send(shard, finishCommand(id, decision, shard), false, phase));
+        sent.then(
+          ({ kind }) => (kind === 'ok' ? deliveries.set(shard, 'confirmed') : deliveries.delete(shard)),
+          failed,
+        );
+      };
+      if (mayWait) clock.soon(send);
+      else send();
     }
     return missing.length === 0;
   }

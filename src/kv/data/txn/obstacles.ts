@@ -11,6 +11,8 @@ const BUSY_MS = 2_000;
 const BUSY_CONFLICTS = 3;
 const MAX_KEYS = 4_096;
 const SLOW_MS = 5_000;
+/** Enough for the next commit of a busy home to start. */
+const CONFIRMED_MS = 20;
 const MIN_TIMEOUT_MS = 250;
 /**
  * A shard counts as slow after this many average commit times. That leaves a margin, because a call to a healthy shard
@@ -68,6 +70,7 @@ export class BusyKeys {
 export class SlowShards {
   readonly #clock: Clock;
   readonly #untilMs = new Map<GroupId, number>();
+  readonly #confirmedMs = new Map<GroupId, number>();
   /** The moving average of the homes' commit times, which an unavailable participant does not affect. */
   #commitMs = 0;
 
@@ -80,9 +83,15 @@ export class SlowShards {
     return Math.min(MAX_TIMEOUT_MS, Math.max(MIN_TIMEOUT_MS, COMMITS_PER_TIMEOUT * this.#commitMs));
   }
 
-  /** Adds a sample to the average: the time that a home needed for a round trip to its majority. */
-  recordCommit(durationMs: number): void {
+  /** Records that a home has just had a round trip to its majority, which began at `startedMs`. */
+  recordCommit(home: GroupId, startedMs: number): void {
+    const durationMs = this.#clock.monotonicMs() - startedMs;
+    this.#confirmedMs.set(home, startedMs + durationMs);
     this.#commitMs += SMOOTHING[durationMs > this.#commitMs ? 'up' : 'down'] * (durationMs - this.#commitMs);
+  }
+
+  hasJustCommitted(home: GroupId): boolean {
+    return this.#clock.monotonicMs() - (this.#confirmedMs.get(home) ?? -Infinity) < CONFIRMED_MS;
   }
 
   add(shard: GroupId): void {
@@ -95,7 +104,6 @@ export class SlowShards {
   }
 
   has(shard: GroupId): boolean {
-    if (this.#untilMs.has(shard) && this.#untilMs.get(shard)! <= this.#clock.monotonicMs()) this.#untilMs.delete(shard);
-    return this.#untilMs.has(shard);
+    return (this.#untilMs.get(shard) ?? -Infinity) > this.#clock.monotonicMs();
   }
 }

@@ -3,9 +3,11 @@
  * transaction's comparisons and gets on one shard, on a leader or a follower. If a read has several parts, a
  * *confirmation* follows: a second call that checks that the part's keys have not changed since they were read.
  */
+
 import * as z from 'zod';
 import { type Replica, readBarrier } from '../../../raft/index.ts';
 import { SlotState } from '../../../shardctrl/index.ts';
+import { earlierExpiry } from '../../api/data/expiry-time.ts';
 import { awaitUnlock } from '../../cluster/executor/locked-reads.ts';
 import { countReads, type RequestCounter } from '../../cluster/executor/request-counter.ts';
 import { positionOf } from '../../cluster/replica/session-position.ts';
@@ -19,7 +21,7 @@ import {
   type KvStateMachine,
   keysOf,
   type LockKey,
-  lockKey,
+  lockKeyOf,
   nameRange,
   type Prepared,
   type ReadPart,
@@ -79,32 +81,24 @@ interface PartReaderOptions {
   readonly load: RequestCounter;
 }
 
-/** Runs the read of a part with ranges once it has its turn. Resolves to null if that takes too long. */
-type InTurn = (read: (deadline: Deadline) => Promise<PartResponse | null>) => Promise<PartResponse | null>;
-
 export function servePartReads(options: PartReaderOptions): void {
-  const { rpc, clock } = options.snapshots.options;
   const rangeReads = new Semaphore(MAX_RANGE_READS);
-  rpc.serve(readPartMethod, (request) => {
-    const part = decodePart(request.part);
-    const deadline = new Deadline(clock, request.timeoutMs);
-    return readLocalPart(options, part, request, (read) => rangeReads.run('', deadline, () => read(deadline)));
-  });
+  options.snapshots.options.rpc.serve(readPartMethod, (request) => readLocalPart(options, request, rangeReads));
 }
 
 /** Waits until the replica is current, the keys are unlocked and their records are in memory, and then reads them. */
 async function readLocalPart(
   options: PartReaderOptions,
-  part: TxnPart,
   request: PartRequest,
-  inTurn: InTurn,
+  rangeReads: Semaphore,
 ): Promise<PartResponse | null> {
   const { snapshots } = options;
   const { clock, host, leaders } = snapshots.options;
+  const [part, deadline] = [decodePart(request.part), new Deadline(clock, request.timeoutMs)];
   const replica = leaders.localReplica(request.shard);
   if (replica === undefined) return null;
   if (!(request.mayLag && isFresh(replica)) && !(await readBarrier(replica, clock, request.timeoutMs))) return null;
-  const keys = request.knownRevisions ? part.success.map(({ key }) => lockKey(key)) : keysOf(part);
+  const keys = request.knownRevisions ? part.success.map(lockKeyOf) : keysOf(part);
   return readState(host, replica, async (machine) => {
     // The holder of a lock may have committed already, so the stored value of a locked key may be outdated.
     const holders = holdersOf(machine, part, keys);
@@ -118,15 +112,18 @@ async function readLocalPart(
     const readKeys = () => evaluate(options, replica, machine, part, keys, request);
     const { ranges } = part;
     if (ranges === undefined) return machine.withRecords(part, readKeys, request.knownRevisions);
-    return inTurn((deadline) =>
+    return rangeReads.run('', deadline, () =>
       machine.withRecords(part, async () => {
         const read = readKeys();
         if (read?.kind !== 'read') return read;
         // Nothing has been awaited, so the ranges are read from the same state as the keys.
         const vote = await machine.readRanges(ranges, () => !deadline.isExpired());
         if (vote === null || !('tallies' in vote)) return vote && { kind: 'too_large', detail: vote.detail };
-        const expiresMs = Math.min(read.expiresMs || vote.expiresMs, vote.expiresMs || read.expiresMs);
-        return { ...read, vote: { ...read.vote, ranges: vote }, expiresMs };
+        return {
+          ...read,
+          vote: { ...read.vote, ranges: vote },
+          expiresMs: earlierExpiry(read.expiresMs, vote.expiresMs),
+        };
       }),
     );
   });

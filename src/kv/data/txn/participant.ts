@@ -7,9 +7,11 @@
  * for each of the commit's transactions, its *members*. A member is identified by its position in that list, and its
  * part is null if the member has nothing to do on the shard. The *home* is the shard whose log decides the commit.
  */
-import type { Clock, Replica, ReplicaHost } from '../../../raft/index.ts';
-import type { HeldWrites } from '../../cluster/executor/held-writes.ts';
-import { LOCK_WAIT_MS, type LockQueues, type LockRequest, waitBudgetMs } from '../../cluster/executor/lock-queue.ts';
+
+import type { Replica } from '../../../raft/index.ts';
+import type { Span } from '../../api/telemetry/tracing.ts';
+import type { Components } from '../../cluster/components.ts';
+import { LOCK_WAIT_MS, type LockRequest, waitBudgetMs } from '../../cluster/executor/lock-queue.ts';
 import type { KeyWriteWaiter, Proposer, Rejection } from '../../cluster/executor/proposer.ts';
 import { countWrites, type RequestCounter } from '../../cluster/executor/request-counter.ts';
 import { kvMachineOf, readState, readStateSync } from '../../cluster/replica/state-access.ts';
@@ -18,18 +20,19 @@ import { Semaphore } from '../../cluster/rpc/semaphore.ts';
 import {
   awaitedKeysOf,
   type Blocked,
+  commandWithTraits,
   DEFERRED,
   distinctKeys,
   encodeCommand,
+  hasGets,
   type KvCommand,
   type KvResult,
   keysOf,
-  keysOfMembers,
+  keysOfMember,
   LOCKED,
   type LockKey,
   lockRange,
   type MemberParts,
-  NO_SHIFT,
   type TxnId,
   type TxnPart,
   traitsOf,
@@ -46,10 +49,13 @@ export const MAX_UNFINISHED_BYTES = 32 * 1024 * 1024;
 const STUCK_LOCK_MS = 1_000;
 /** Limit on the parts whose ranges this node reads at once. Each read holds a snapshot and up to a megabyte of rows. */
 export const MAX_RANGE_READS = 8;
+const NO_KEYS: LockKey[] = [];
 /** The rejections that another attempt at the same shard would only repeat. */
 const LASTING_REJECTIONS = ['overloaded', 'disk_full', 'clock_unsynced'] as const;
 
 export type Command<Kind extends KvCommand['kind']> = Extract<KvCommand, { kind: Kind }>;
+
+type Release = Command<'txn_decide' | 'txn_resolve' | 'txn_finish'>;
 
 /** The result of a proposal. A `rejected` command was certainly not applied, and an `unknown` one may have been. */
 export type Proposed =
@@ -69,28 +75,12 @@ export type BeforePart = (replica: Replica, part: TxnPart) => Promise<void> | nu
 /** For each member of a shared commit, why it cannot have its keys on this shard, or null if it can. */
 type Obstacles = readonly (Blocked | null)[];
 
-interface ParticipantOptions {
-  readonly clock: Clock;
-  readonly host: ReplicaHost;
-  readonly heldWrites: HeldWrites;
+export interface ParticipantOptions
+  extends Components<'clock' | 'clusterClock' | 'host' | 'heldWrites' | 'lockQueues'> {
   readonly proposer: Proposer;
   readonly load: RequestCounter;
-  readonly queues: LockQueues;
   readonly beforePart: BeforePart;
-  /** Returns the cluster time. */
-  readonly nowMs: () => number;
 }
-
-/** The template of the commands in `Participant.#emptyCommands`. It is never proposed. */
-const EMPTY_COMMIT = {
-  kind: 'txn_commit',
-  id: { home: 0, index: 0, serial: 0 },
-  term: 0,
-  shift: NO_SHIFT,
-  parts: [],
-  votes: [],
-  refuted: [],
-} as const;
 
 /** Tells the router that nothing was applied, and that it should retry at the home's current leader. */
 export const LEADERSHIP_LOST: Proposed = { kind: 'rejected', reason: 'not_leader' };
@@ -117,12 +107,6 @@ export function seemsRefuted(replica: Replica, part: TxnPart): boolean {
 
 export class Participant {
   readonly #options: ParticipantOptions;
-  /**
-   * Encoded commands for `check`, indexed by their traits. Traits are the bits of a command that say what it needs from
-   * the leader, such as disk space or a synchronized clock. `Proposer.check` does not look at the operations, so an
-   * empty command with a member's traits can stand for that member, which saves encoding it.
-   */
-  readonly #emptyCommands: Buffer[] = [];
   readonly #rangeReads = new Semaphore(MAX_RANGE_READS);
 
   constructor(options: ParticipantOptions) {
@@ -150,24 +134,22 @@ export class Participant {
     if ('id' in command && txns.prepared(command.id) !== undefined) return this.propose(replica, command, origin);
     const takesLocks = command.kind !== 'txn';
     if (takesLocks && txns.bytes > MAX_UNFINISHED_BYTES) return { kind: 'rejected', reason: 'overloaded' };
-    const queue = this.#options.queues.of(replica);
+    const queue = this.#options.lockQueues.of(replica);
     const keys = keysOf(command.part);
-    const propose = async (request: LockRequest): Promise<Proposed> => {
-      const result = await this.propose(replica, command, origin);
-      queue.settled(request);
-      if (result.kind !== 'blocked' && result.kind !== 'rejected') countWrites(this.#options.load, keys);
-      return result;
-    };
     return new Promise((resolve) => {
-      const { startedMs, success, failure } = command.part;
+      const onResult = (result: Proposed): void => {
+        queue.settled(request);
+        if (result.kind !== 'blocked' && result.kind !== 'rejected') countWrites(this.#options.load, keys);
+        resolve(result);
+      };
       const request: LockRequest = {
         keys: isRefuted ? [] : awaitedKeysOf(command.part, keys),
         ranges: isRefuted ? undefined : command.part.ranges?.map(lockRange),
         maxWaitMs: waitBudgetMs(this.#options.clock, origin.deadlineMs),
-        startedMs,
+        startedMs: command.part.startedMs,
         takesLocks,
-        readsValues: [...success, ...failure].some(({ kind }) => kind === 'get'),
-        proceed: () => resolve(propose(request)),
+        readsValues: hasGets(command.part),
+        proceed: () => void this.propose(replica, command, origin).then(onResult),
         giveUp: () => resolve(LOCKED),
       };
       this.#options.heldWrites.pass({ kind: 'part', shard: replica.group, keys: request.keys }, (isFresh) =>
@@ -177,13 +159,8 @@ export class Participant {
   }
 
   /** Prepares a part of a solo commit, and returns its whole vote. */
-  async prepare(
-    replica: Replica,
-    command: Command<'txn_prepare'>,
-    mayWait: boolean,
-    origin: Origin,
-  ): Promise<Proposed> {
-    const result = await this.acquire(replica, command, mayWait, origin);
+  async prepare(replica: Replica, command: Command<'txn_prepare'>, mayWait: boolean, span?: Span): Promise<Proposed> {
+    const result = await this.acquire(replica, command, mayWait, { span });
     return result.kind === 'voted' ? this.tallyRanges(replica, command.id, command.part, result) : result;
   }
 
@@ -249,7 +226,7 @@ export class Participant {
   }
 
   #beforeParts(replica: Replica, parts: MemberParts): Promise<unknown> {
-    return Promise.all(parts.flatMap((part) => (part && this.#options.beforePart(replica, part)) ?? []));
+    return Promise.all(parts.map((part) => part && this.#options.beforePart(replica, part)).filter(Boolean));
   }
 
   /**
@@ -265,33 +242,30 @@ export class Participant {
     mayWait: boolean,
     proceed: (obstacles: Obstacles, settle: () => void) => void,
   ): void {
-    const { load, queues, heldWrites, nowMs } = this.#options;
-    const queue = queues.of(replica);
+    const { load, lockQueues, heldWrites, clusterClock } = this.#options;
+    const queue = lockQueues.of(replica);
     const { txns } = kvMachineOf(replica);
     const present = parts.filter((part) => part !== null);
     const startedMs = Math.min(...present.map((part) => part.startedMs));
-    const keys = keysOfMembers(parts).map((own, i) => (parts[i] ? awaitedKeysOf(parts[i], own) : own));
+    const keys = parts.map((part) => (part ? awaitedKeysOf(part) : []));
     const takesLocks = purpose === 'lock';
     // A draining slot is about to migrate, and grants no locks until then.
     const isStuck = ({ name, slot }: LockKey): boolean =>
-      queue.isDraining(slot) || nowMs() - (txns.blockerOf(name)?.clockMs ?? Number.POSITIVE_INFINITY) > STUCK_LOCK_MS;
+      queue.isDraining(slot) || clusterClock.nowMs() - (txns.blockerOf(name)?.clockMs ?? Infinity) > STUCK_LOCK_MS;
     const findObstacles = (): Obstacles => {
       const blocks = queue.blocks({ startedMs, takesLocks });
       return keys.map((own) => {
-        const blocking = own.filter(blocks);
-        const key = blocking.find(isStuck) ?? blocking[0];
-        if (key !== undefined) queues.onWait(key);
-        return key === undefined ? null : { ...LOCKED, key: key.name, isStuck: isStuck(key) };
+        if (!own.some(blocks)) return null;
+        const key = own.find((each) => blocks(each) && isStuck(each)) ?? own.find(blocks)!;
+        lockQueues.onWait(key);
+        return { ...LOCKED, key: key.name, isStuck: isStuck(key) };
       });
     };
-    const declineAll = (): void =>
-      proceed(
-        parts.map(() => LOCKED),
-        () => {},
-      );
+    const allLocked = parts.map(() => LOCKED);
+    const declineAll = (): void => proceed(allLocked, () => {});
     const enter = (obstacles: Obstacles, waits: boolean): void => {
       const request: LockRequest = {
-        keys: distinctKeys(keys.flatMap((own, i) => (obstacles[i] === null ? own : []))),
+        keys: distinctKeys(NO_KEYS.concat(...keys.filter((_, i) => obstacles[i] === null))),
         startedMs,
         takesLocks,
         pinsKeys: !takesLocks,
@@ -301,7 +275,7 @@ export class Participant {
         mayWaitLonger: () =>
           keys.every((own) => own.length === 0 || own.some(queue.blocks({ startedMs: -1, takesLocks }))),
         proceed: () => {
-          for (const [i, own] of keysOfMembers(parts).entries()) if (obstacles[i] === null) countWrites(load, own);
+          for (const [i, part] of parts.entries()) if (obstacles[i] === null) countWrites(load, keysOfMember(part));
           proceed(obstacles, () => queue.settled(request));
         },
         // After a wait, enter once more without the blocked members and without waiting.
@@ -309,17 +283,15 @@ export class Participant {
       };
       queue.enter(request, waits);
     };
-    heldWrites.pass({ kind: 'part', shard: replica.group, keys: keys.flat() }, (isFresh) => {
+    heldWrites.pass({ kind: 'part', shard: replica.group, keys: NO_KEYS.concat(...keys) }, (isFresh) => {
       if (!isFresh) return declineAll();
       const obstacles = findObstacles();
       if (!mayWait) return enter(obstacles, false);
       // A wait for a stuck key is long, and all members would share it. So the members that need a stuck key are left
       // out at once, unless every member needs such a key.
       const areAllStuck = obstacles.filter((obstacle) => obstacle?.isStuck).length === present.length;
-      enter(
-        obstacles.map((obstacle) => (obstacle?.isStuck && !areAllStuck ? obstacle : null)),
-        true,
-      );
+      const leftOut = obstacles.map((obstacle) => (obstacle?.isStuck && !areAllStuck ? obstacle : null));
+      enter(leftOut, true);
     });
   }
 
@@ -328,22 +300,16 @@ export class Participant {
    * shard whose disk is full, for example, still accepts deletes.
    */
   check(replica: Replica, part: TxnPart, deadlineMs?: number): Rejection | null {
-    const traits = traitsOf(part);
-    this.#emptyCommands[traits] ??= encodeCommand({ ...EMPTY_COMMIT, traits }, 0);
-    return this.#options.proposer.check(replica, this.#emptyCommands[traits], deadlineMs);
+    return this.#options.proposer.check(replica, commandWithTraits(traitsOf(part)), deadlineMs);
   }
 
   /**
    * Proposes a command that unlocks the keys of its transaction. The lock queue treats those keys as free at once, so
    * that the next transaction's command can follow in the same append to the log.
    */
-  release(
-    replica: Replica,
-    command: Command<'txn_decide' | 'txn_resolve' | 'txn_finish'>,
-    origin: Origin = {},
-  ): Promise<Proposed> {
+  release(replica: Replica, command: Release, origin: Origin = {}): Promise<Proposed> {
     const prepared = kvMachineOf(replica).txns.prepared(command.id);
-    return this.#options.queues.of(replica).release(prepared, this.propose(replica, command, origin));
+    return this.#options.lockQueues.of(replica).release(prepared, this.propose(replica, command, origin));
   }
 
   /** Proposes a command without regard to the lock queue. */
@@ -352,6 +318,7 @@ export class Participant {
       this.#options.proposer.propose(replica, encodeCommand(command, 0), 'owned', {
         span,
         deadlineMs,
+        decoded: command,
         applied: resolve,
         rejected: (reason) => resolve({ kind: 'rejected', reason }),
         unknown: () => resolve({ kind: 'unknown' }),

@@ -37,7 +37,7 @@ import {
   conclude,
   encodePart,
   keysOf,
-  lockKey,
+  lockKeyOf,
   miscountedSlot,
   type NameRange,
   nameRange,
@@ -142,6 +142,11 @@ function selectionOf(slices: readonly Slice[]): Selection {
   return ranges.length === 0 ? { names } : { names, ranges };
 }
 
+function confirmationOf({ slice, node, index, tallied }: Read) {
+  const slots = unionSlots(slotsOf(slice.slots), tallied);
+  return { shard: slice.shard, node, index, selection: selectionOf([slice]), slots };
+}
+
 const expiresBy = ({ expiresMs }: Read, timeMs: number): boolean => expiresMs !== 0 && expiresMs <= timeMs;
 
 const movingError = (shard: GroupId, slot: number, timeoutMs: number): ApiError => ({
@@ -169,8 +174,7 @@ export class ReadOnlyTransactions {
     const deadline = new Deadline(this.#snapshots.options.clock, context.timeoutMs, context.isCancelled);
     const txn = { ...request, idempotency: null, startedMs: 0 };
     const parts: Parts = new Map();
-    const miscounted = () => miscountedSlot(txn, [...parts.values()]);
-    const error = await this.#read(context, () => this.#planParts(txn, parts), deadline, miscounted);
+    const error = await this.#read(context, () => this.#planParts(txn, parts), deadline, txn, parts);
     if (error !== null) return { kind: 'failed', error };
     const result = conclude(txn, [...parts.values()], []);
     // Without writes, the only possible failure is that the values exceed `MAX_TXN_RESULT_BYTES`.
@@ -187,18 +191,17 @@ export class ReadOnlyTransactions {
    */
   async #runLarge(txn: TxnPart, succeeded: boolean, context: RequestContext, deadline: Deadline): Promise<TxnOutcome> {
     const branch = succeeded ? 'success' : 'failure';
-    const names = txn[branch].map(({ key }) => lockKey(key).name);
+    const names = txn[branch].map((op) => lockKeyOf(op).name);
     const outcomes = new Map<string, KvOutcome>();
     const sizeOf = (outcome?: KvOutcome): number => (outcome?.kind === 'found' ? outcome.value.length : 0);
     // A branch can get one key many times, and the response then has as many copies of the value.
-    const gets = new Map<string, number>();
-    for (const name of names) gets.set(name, (gets.get(name) ?? 0) + 1);
+    const gets = Map.groupBy(names, (name) => name);
     let totalBytes = 0;
     const keys: ReadKeysRequest = {
       names: [...gets.keys()],
       knownRevision: () => 0,
       onRead(name, outcome) {
-        totalBytes += gets.get(name)! * (sizeOf(outcome) - sizeOf(outcomes.get(name)));
+        totalBytes += gets.get(name)!.length * (sizeOf(outcome) - sizeOf(outcomes.get(name)));
         outcomes.set(name, outcome);
         return totalBytes <= keys.maxBytes;
       },
@@ -207,8 +210,7 @@ export class ReadOnlyTransactions {
     };
     const parts: Parts = new Map();
     const plan = () => [...this.#planParts({ ...txn, success: [], failure: [] }, parts), ...this.#planKeys(keys)];
-    const miscounted = () => miscountedSlot(txn, [...parts.values()]);
-    const error = (await txn.beforeLargeRead?.()) ?? (await this.#read(context, plan, deadline, miscounted));
+    const error = (await txn.beforeLargeRead?.()) ?? (await this.#read(context, plan, deadline, txn, parts));
     if (error !== null) return { kind: 'failed', error };
     if (allHold(txn, [...parts.values()]) === succeeded)
       return { kind: 'transacted', succeeded, results: names.map((name) => outcomes.get(name)!) };
@@ -230,7 +232,7 @@ export class ReadOnlyTransactions {
       const slot = slotOfRange(range);
       return slot === null ? maps.ownersOf(ALL_SLOTS).map(({ id }) => id) : [maps.ownerOf(slot)];
     };
-    return split(txn, 0, (key) => maps.ownerOf(slotOfKey(key)), ownersOf).map(({ shard, part }) => {
+    return split(txn, 0, ({ slot }) => maps.ownerOf(slot), ownersOf).map(({ shard, part }) => {
       const keys = keysOf(part);
       return {
         shard,
@@ -310,13 +312,15 @@ export class ReadOnlyTransactions {
     context: RequestContext,
     plan: Reading['plan'],
     deadline: Deadline,
-    miscounted: Reading['miscounted'] = () => null,
+    txn?: TxnPart,
+    parts?: Parts,
   ): Promise<ApiError | null> {
     const { options } = this.#snapshots;
     const { clusterClock, maps } = options;
     const retry = new Retry(options, deadline, RETRY, context.span);
     const snapshot = new SnapshotRead(this.#snapshots, deadline, retry);
     const expiredByMs = clusterClock.isSynced ? clusterClock.nowMs() : 0;
+    const miscounted = (): number | null => (txn ? miscountedSlot(txn, [...parts!.values()]) : null);
     const progress = { slices: [], kept: new Map(), unchanged: null };
     const reading: Reading = { plan, miscounted, context, deadline, retry, snapshot, expiredByMs, ...progress };
     let error: ApiError | undefined;
@@ -401,17 +405,7 @@ export class ReadOnlyTransactions {
     // instead. If there are none, no key was written during this round, so the result cannot show such a write.
     const { unchanged } = reading;
     reading.unchanged = null;
-    const verdicts = await snapshot.confirm(
-      (unchanged ?? reads).map(({ slice, node, index, tallied }) => {
-        return {
-          shard: slice.shard,
-          node,
-          index,
-          selection: selectionOf([slice]),
-          slots: unionSlots(slotsOf(slice.slots), tallied),
-        };
-      }),
-    );
+    const verdicts = await snapshot.confirm((unchanged ?? reads).map(confirmationOf));
     const silent = new Set<GroupId>();
     const conflicts: Conflict[] = [];
     for (const [i, read] of (unchanged ?? reads).entries()) {

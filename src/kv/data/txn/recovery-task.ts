@@ -9,24 +9,23 @@
  */
 import type { LedShard, MaintenanceTask } from '../../cluster/tasks/shard-maintenance.ts';
 import type { Prepared, TxnId } from '../../storage/store/index.ts';
-import type { Coordinator, CoordinatorOptions } from './coordinator.ts';
+import type { Coordinator } from './coordinator.ts';
 import { finishCommand } from './finisher.ts';
+import type { CommitServices } from './transaction.ts';
 
 /** How long a participant holds a lock before it asks the home for the outcome, and between further requests. */
 const RESOLVE_AFTER_MS = 1_000;
 
-interface RecoveryOptions extends CoordinatorOptions {
-  readonly coordinator: Pick<Coordinator, 'isRunning'>;
-}
-
 export class RecoveryTask implements MaintenanceTask {
-  readonly #options: RecoveryOptions;
+  readonly #options: CommitServices;
+  readonly #coordinator: Coordinator;
   /** The monotonic time at which to ask the home about each prepared part. Infinity while a request is in flight. */
   readonly #resolveAtMs = new WeakMap<Prepared, number>();
   /** Total number of prepared parts finished after asking their home. */
   recovered = 0;
 
-  constructor(options: RecoveryOptions) {
+  constructor(options: CommitServices, coordinator: Coordinator) {
+    this.#coordinator = coordinator;
     this.#options = options;
   }
 
@@ -36,13 +35,13 @@ export class RecoveryTask implements MaintenanceTask {
 
   /** Starts calls to other shards but does not await them, so that an unreachable shard delays no other transaction. */
   async run(shard: LedShard): Promise<void> {
-    const { participant, finisher, coordinator } = this.#options;
+    const { participant, finisher } = this.#options;
     const { txns } = shard.machine;
     for (const prepared of txns.allPrepared()) this.#resolveIfOld(shard, prepared);
     const proposals: Promise<unknown>[] = [];
     const delivered: TxnId[] = [];
     for (const { id, decision } of txns.allRecords()) {
-      if (coordinator.isRunning(id)) continue;
+      if (this.#coordinator.isRunning(id)) continue;
       // Only a coordinator can decide an attempt, and this attempt has none any more. `txn_resolve` aborts it.
       if (decision === null) proposals.push(participant.release(shard.replica, { kind: 'txn_resolve', id }));
       else if (finisher.commit(id, decision)) delivered.push(id);

@@ -14,9 +14,7 @@
  */
 
 import type { GroupId } from '../../../raft/index.ts';
-import { type LogPosition, shardName } from '../../../shardctrl/index.ts';
-import { inSpan, type Span } from '../../api/telemetry/tracing.ts';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
+import type { LogPosition } from '../../../shardctrl/index.ts';
 import {
   allHold,
   type Blocked,
@@ -31,23 +29,14 @@ import {
   type WrittenPart,
   writtenNames,
 } from '../../storage/store/index.ts';
-import type { Finisher } from './finisher.ts';
-import { LEADERSHIP_LOST, type Participant, type Proposed } from './participant.ts';
-import type { Transaction } from './transaction.ts';
-import type { RemoteShards } from './txn-rpc.ts';
+import { LEADERSHIP_LOST, type Proposed } from './participant.ts';
+import { type CommitServices, inPhase, type Transaction } from './transaction.ts';
 
 /**
  * `parallel` locks all shards at once, and fails if any key is locked. `ordered` waits for the locks on one shard after
  * another. It goes in ascending order of shard, like every commit that waits, which rules out deadlock.
  */
 export type Locking = 'parallel' | 'ordered';
-
-export interface CommitServices {
-  readonly maps: ShardMapCache;
-  readonly participant: Participant;
-  readonly remote: RemoteShards;
-  readonly finisher: Finisher;
-}
 
 /**
  * Converts the result of a command that precedes the decision. If its outcome is unknown, the command may have taken
@@ -86,7 +75,7 @@ export class SoloCommit {
     // id, which comes from `txn_begin`. In that case, begin without keys, and prepare the home later in its turn.
     const part = this.#isOrdered && at > 0 ? emptyPart(txn) : parts[at]!.part;
     const command = { kind: 'txn_begin', home: home.group, part } as const;
-    const result = await this.#phase('begin', home.group, (span) =>
+    const result = await inPhase('begin', home.group, [this.#transaction], (span) =>
       this.#services.participant.acquire(home, command, this.#isOrdered, { span, deadlineMs }),
     );
     if (result.kind === 'begun' && result.vote !== null) this.#votes.set(home.group, result.vote);
@@ -161,8 +150,8 @@ export class SoloCommit {
     const command = { kind: 'txn_prepare', id, part } as const;
     const isHome = shard === home.group;
     const mayWait = this.#isOrdered;
-    const result = await this.#phase('prepare', shard, (span) =>
-      isHome ? participant.prepare(home, command, mayWait, { span }) : remote.send(shard, command, mayWait, span),
+    const result = await inPhase('prepare', shard, [this.#transaction], (span) =>
+      isHome ? participant.prepare(home, command, mayWait, span) : remote.send(shard, command, mayWait, span),
     );
     if (result.kind === 'voted') this.#votes.set(shard, result);
     // A prepare that got no response may have been applied, so that shard may hold locks and must be sent an abort too.
@@ -190,7 +179,7 @@ export class SoloCommit {
     const decision = { succeeded: result.succeeded, revision: commitRevision(voted), participants, manifest };
     const recorded = txn.idempotency === null ? null : result;
     const command = { kind: 'txn_decide', id, decision, result: recorded } as const;
-    const outcome = await this.#phase('decide', home.group, (span) =>
+    const outcome = await inPhase('decide', home.group, [this.#transaction], (span) =>
       participant.release(home, command, { span, deadlineMs }),
     );
     // The decision may still commit under the next leader. Aborting the participants now could apply the transaction on
@@ -213,15 +202,10 @@ export class SoloCommit {
     const { participant, finisher } = this.#services;
     for (const shard of this.#locked) finisher.abort(id, shard);
     const { home } = this.#transaction;
-    const outcome = await this.#phase('abort', home.group, (span) =>
+    const outcome = await inPhase('abort', home.group, [this.#transaction], (span) =>
       participant.release(home, { kind: 'txn_resolve', id }, { span }),
     );
     return outcome.kind === 'resolved' && outcome.wasPending;
-  }
-
-  /** Runs one command of the attempt in a span of its own. */
-  #phase(name: string, shard: GroupId, run: (span: Span | undefined) => Promise<Proposed>): Promise<Proposed> {
-    return inSpan(this.#transaction.span?.child(`txn ${name}`, { 'quorate.shard': shardName(shard) }), run);
   }
 }
 

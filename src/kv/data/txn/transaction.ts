@@ -3,10 +3,11 @@
  * attempts to commit, and ensures that no attempt commits after the transaction was reported as not applied.
  */
 import type { Clock, GroupId, Replica, Timer } from '../../../raft/index.ts';
-import { ALL_SLOTS, slotOfKey } from '../../../shardctrl/index.ts';
+import { ALL_SLOTS, shardName } from '../../../shardctrl/index.ts';
 import { slotOfRange } from '../../api/data/key-range.ts';
 import type { KeyRange } from '../../api/index.ts';
 import type { Span } from '../../api/telemetry/tracing.ts';
+import type { Components } from '../../cluster/components.ts';
 import { waitBudgetMs } from '../../cluster/executor/lock-queue.ts';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
 import { kvMachineOf } from '../../cluster/replica/state-access.ts';
@@ -20,6 +21,34 @@ import {
   split,
   type TxnPart,
 } from '../../storage/store/index.ts';
+import type { Finisher } from './finisher.ts';
+import type { BusyKeys, SlowShards } from './obstacles.ts';
+import type { Participant } from './participant.ts';
+import type { RemoteShards } from './txn-rpc.ts';
+
+/** What a commit needs from its node. */
+export interface CommitServices
+  extends Components<'clock' | 'clusterClock' | 'host' | 'maps' | 'outages' | 'busyMs' | 'failed'> {
+  readonly participant: Participant;
+  readonly remote: RemoteShards;
+  readonly finisher: Finisher;
+  readonly busyKeys: BusyKeys;
+  readonly slowShards: SlowShards;
+}
+
+type Phase<T> = (span?: Span) => Promise<T>;
+
+/**
+ * Runs one phase of a commit, with a span in the trace of each traced transaction. A span has only one parent, so the
+ * spans of the work itself appear in the first of those traces.
+ */
+export function inPhase<T>(name: string, shard: GroupId, all: readonly Transaction[], work: Phase<T>): Promise<T> {
+  const traced = all.filter(({ span }) => span);
+  const spans = traced.map(({ span }) => span!.child(`txn ${name}`, { 'quorate.shard': shardName(shard) }));
+  const result = work(spans[0]);
+  for (const span of spans) span.endWith(result);
+  return result;
+}
 
 export class Transaction {
   /** The local leader of the shard that serves the anchor. That shard's log decides the transaction. */
@@ -33,13 +62,14 @@ export class Transaction {
   readonly deadlineMs: number | undefined;
   /** What the transaction is waiting for. If it gives up, this is its result, from which the client's error is made. */
   obstacle: Blocked = LOCKED;
+  /** True once the router that sent the transaction has been told that it was not applied. It must not commit then. */
+  hasGivenUp = false;
   readonly #clock: Clock;
   readonly #onGiveUp: (obstacle: Blocked) => void;
   readonly #isFresh: () => boolean;
   /** Monotonic time. It is earlier than the deadline, so that the response still reaches the router in time. */
   readonly #giveUpAtMs: number;
   #timer: Timer | null = null;
-  #hasGivenUp = false;
 
   /** @param onGiveUp sends the response if the transaction runs out of time while an attempt is still waiting */
   constructor(
@@ -61,11 +91,6 @@ export class Transaction {
   /** For how much longer the transaction may wait. */
   get remainingMs(): number {
     return Math.max(0, this.#giveUpAtMs - this.#clock.monotonicMs());
-  }
-
-  /** True once the router that sent the transaction has been told that it was not applied. It must not commit then. */
-  get hasGivenUp(): boolean {
-    return this.#hasGivenUp;
   }
 
   /**
@@ -100,12 +125,8 @@ export class Transaction {
 
   /** Divides the transaction into one part for each shard that now owns some keys, in ascending order of shard. */
   split(maps: ShardMapCache): ShardPart[] {
-    return split(
-      this.txn,
-      this.home.group,
-      (key) => this.ownerOf(slotOfKey(key), maps),
-      (range) => this.ownersOf(range, maps),
-    );
+    const ownersOf = (range: KeyRange): Set<GroupId> => this.ownersOf(range, maps);
+    return split(this.txn, this.home.group, ({ slot }) => this.ownerOf(slot, maps), ownersOf);
   }
 
   /**
@@ -114,7 +135,7 @@ export class Transaction {
    */
   startWaiting(): void {
     this.#timer ??= this.#clock.after(this.remainingMs, () => {
-      this.#hasGivenUp = true;
+      this.hasGivenUp = true;
       this.#onGiveUp(this.obstacle);
     });
   }
@@ -130,6 +151,6 @@ export class Transaction {
    */
   mayDecide(): boolean {
     this.stopWaiting();
-    return !this.#hasGivenUp && this.#isFresh();
+    return !this.hasGivenUp && this.#isFresh();
   }
 }

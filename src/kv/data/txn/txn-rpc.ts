@@ -3,14 +3,12 @@
  * `serveTxnCommands` receives them. Every command is safe to repeat, so a call is retried through leader changes.
  */
 import * as z from 'zod';
-import type { GroupId, Replica, ReplicaHost } from '../../../raft/index.ts';
+import type { GroupId, Replica } from '../../../raft/index.ts';
 import { CONTROLLER_GROUP, ShardUnavailable } from '../../../shardctrl/index.ts';
 import { keysInRanges } from '../../api/data/range-tally.ts';
 import type { Span } from '../../api/telemetry/tracing.ts';
+import type { Components } from '../../cluster/components.ts';
 import { defineLeaderMethod } from '../../cluster/map/leader-call.ts';
-import type { ShardOutages } from '../../cluster/outages/shard-outages.ts';
-import type { ShardClient } from '../../cluster/replica/shard-client.ts';
-import type { Rpc } from '../../cluster/rpc/rpc.ts';
 import { Method } from '../../cluster/rpc/typed-rpc.ts';
 import {
   type Blocked,
@@ -36,19 +34,14 @@ const RANGE_KEYS_PER_MS = 25;
 const UNREACHABLE: Blocked = { kind: 'blocked', cause: 'unreachable' };
 
 const bytes: z.ZodType<Uint8Array> = z.instanceof(Uint8Array);
-const txnMethod = defineLeaderMethod(
-  Method.Txn,
-  z.object({ shard: z.int(), command: bytes, wait: z.boolean() }),
-  bytes,
-);
+const requestSchema = z.object({ shard: z.int(), command: bytes, wait: z.boolean() });
+const txnMethod = defineLeaderMethod(Method.Txn, requestSchema, bytes);
 
 export class RemoteShards {
-  readonly #client: ShardClient;
-  readonly #outages: ShardOutages;
+  readonly #options: Components<'shardClient' | 'outages'>;
 
-  constructor(client: ShardClient, outages: ShardOutages) {
-    this.#client = client;
-    this.#outages = outages;
+  constructor(options: Components<'shardClient' | 'outages'>) {
+    this.#options = options;
   }
 
   /**
@@ -68,17 +61,13 @@ export class RemoteShards {
     const workMs =
       request.command.length / BYTES_PER_MS + operations / OPERATIONS_PER_MS + rangeKeys / RANGE_KEYS_PER_MS;
     const timeoutMs = CALL_MS + Math.floor(workMs);
-    const reply = await this.#track(
-      shard,
-      this.#client.call(shard, txnMethod, request, timeoutMs, timeoutMs, { span }),
-    );
-    const result = reply === null ? UNREACHABLE : decodeResult(reply);
+    const { shardClient, outages } = this.#options;
+    const reply = await shardClient.call(shard, txnMethod, request, timeoutMs, timeoutMs, { span }).catch((error) => {
+      if (!(error instanceof ShardUnavailable)) throw error;
+    });
+    outages.recordCall(shard, reply !== undefined);
+    const result = reply === undefined ? UNREACHABLE : decodeResult(reply);
     return result.kind === 'undecodable' ? UNREACHABLE : result;
-  }
-
-  /** True if the shard failed recently or seems lost. */
-  isSuspect(shard: GroupId): boolean {
-    return this.#outages.isSuspect(shard);
   }
 
   /**
@@ -87,27 +76,12 @@ export class RemoteShards {
    * locked throughout an outage.
    */
   async findUnreachable(shards: readonly GroupId[]): Promise<GroupId | null> {
-    for (const shard of shards) if (!(await this.#outages.responds(shard))) return shard;
+    for (const shard of shards) if (!(await this.#options.outages.responds(shard))) return shard;
     return null;
-  }
-
-  /** Records whether the shard has responded to the call. Returns null if it has not. */
-  async #track<T>(shard: GroupId, call: Promise<T>): Promise<T | null> {
-    try {
-      const reply = await call;
-      this.#outages.recordCall(shard, true);
-      return reply;
-    } catch (error) {
-      if (!(error instanceof ShardUnavailable)) throw error;
-      this.#outages.recordCall(shard, false);
-      return null;
-    }
   }
 }
 
-interface ServerOptions {
-  readonly rpc: Rpc;
-  readonly host: ReplicaHost;
+interface ServerOptions extends Components<'rpc' | 'host'> {
   readonly participant: Participant;
   readonly coordinator: { isRunning(id: TxnId): boolean };
 }
@@ -117,12 +91,11 @@ export function serveTxnCommands(options: ServerOptions): void {
   options.rpc.serve(txnMethod, async ({ shard, command, wait }, _from, span) => {
     const replica = shard === CONTROLLER_GROUP ? undefined : options.host.get(shard);
     // Copied, so that a waiting command does not retain the receive buffer.
-    const result = replica?.isReadyLeader
-      ? replyTo(await execute(options, replica, Buffer.from(command), wait, span))
-      : null;
-    return result === null
-      ? { ok: false, leader: replica?.leaderNode ?? null }
-      : { ok: true, value: encodeResult(result) };
+    const result = replica?.isReadyLeader && (await execute(options, replica, Buffer.from(command), wait, span));
+    // Otherwise the caller repeats the command at the current leader, which is safe even after an unknown outcome.
+    const reply =
+      result && result.kind !== 'unknown' && (result.kind === 'rejected' ? lastingRejection(result.reason) : result);
+    return reply ? { ok: true, value: encodeResult(reply) } : { ok: false, leader: replica?.leaderNode ?? null };
   });
 }
 
@@ -139,7 +112,7 @@ async function execute(
     case 'txn_lock':
       return participant.lock(replica, command, wait, { span });
     case 'txn_prepare':
-      return participant.prepare(replica, command, wait, { span });
+      return participant.prepare(replica, command, wait, span);
     case 'txn_finish':
       return participant.release(replica, command, { span });
     case 'txn_resolve':
@@ -151,13 +124,4 @@ async function execute(
     default:
       throw new Error('invalid transaction command');
   }
-}
-
-/**
- * Returns the response, or null if the caller should repeat the command at the current leader. That is safe even after
- * an unknown outcome.
- */
-function replyTo(proposed: Proposed): KvResult | null {
-  if (proposed.kind === 'unknown') return null;
-  return proposed.kind === 'rejected' ? lastingRejection(proposed.reason) : proposed;
 }

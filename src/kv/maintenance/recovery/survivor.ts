@@ -145,11 +145,7 @@ function contentsOf(replica: Replica): ShardContents {
     copies: machine.slotCopies(),
     sources: [...machine.handoffs],
     prepared: prepared.flatMap(({ id, index, clockMs, parts }) => {
-      const slots = slotsOf(
-        keysOfMembers(parts)
-          .flat()
-          .map(({ slot }) => slot),
-      );
+      const slots = slotsOf(keysOfMembers(parts).map(({ slot }) => slot));
       return parts.flatMap((part, member) => {
         if (part === null) return [];
         const identity = id.serial === undefined ? { startedMs: part.startedMs } : { startedMs: 0, member };

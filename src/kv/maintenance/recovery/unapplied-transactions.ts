@@ -8,9 +8,8 @@ import {
   decodeCommand,
   type KvCommand,
   keysOfMembers,
-  lockName,
   type MemberParts,
-  split,
+  splitter,
   type TxnId,
   txnName,
   writtenNames,
@@ -34,7 +33,7 @@ export function unappliedTransactions(replica: Replica): { prepared: UnappliedPa
     if (command.kind === 'txn_begin' || command.kind === 'txn_prepare' || command.kind === 'txn_lock') {
       const id = 'id' in command ? command.id : { home: command.home, index: entry.index };
       const part = { id, index: entry.index, parts: 'parts' in command ? command.parts : [command.part] };
-      if (keysOfMembers(part.parts).flat().length > 0 && !prepared.has(txnName(id))) prepared.set(txnName(id), part);
+      if (keysOfMembers(part.parts).length > 0 && !prepared.has(txnName(id))) prepared.set(txnName(id), part);
     } else if (command.kind === 'txn_commit') {
       commits.push(assumedCommit(command, entry.index));
     } else if (command.kind === 'txn_decide' || command.kind === 'txn_finish' || command.kind === 'txn_resolve') {
@@ -47,14 +46,12 @@ export function unappliedTransactions(replica: Replica): { prepared: UnappliedPa
 }
 
 /** The branches of a shared commit are only chosen when its entry is applied. This assumes that all members succeed. */
-function assumedCommit(
-  { id, parts, votes, refuted }: Extract<KvCommand, { kind: 'txn_commit' }>,
-  index: number,
-): CommittedTxn {
-  const owners = new Map(votes.flatMap(({ shard, records }) => records.map(([name]) => [name, shard])));
+function assumedCommit(command: Extract<KvCommand, { kind: 'txn_commit' }>, index: number): CommittedTxn {
+  const { id, parts, votes, refuted } = command;
+  const split = splitter(command);
   const written = parts.flatMap((txn, member) => {
     if (txn === null || refuted.some(([other]) => other === member)) return [];
-    return split(txn, id.home, (key) => owners.get(lockName(key)) ?? id.home).map(({ shard, part }) => {
+    return split(txn, member).map(({ shard, part }) => {
       const vote = votes.find((each) => each.shard === shard);
       return { shard, index: vote?.index ?? index, keys: writtenNames(part.success), member };
     });

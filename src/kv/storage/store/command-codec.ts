@@ -17,6 +17,7 @@ import type { Malformed } from './format/types.ts';
 import { writeHasExpiryTime, writeHasIdempotencyKey, writeHasTtl } from './format/write-codec.ts';
 import { type AnyDefinition, definitionOf, definitionOfTag, isWrite, type KvCommand } from './registry.ts';
 import { shiftOp, shiftPart } from './txn/members.ts';
+import { txn } from './txn/txn-command.ts';
 
 interface TimestampedCommand {
   /** The leader's Unix time when it proposed the command. */
@@ -77,6 +78,8 @@ export function levelOfCommand(command: KvCommand): number {
   return level;
 }
 
+const ALL_WRITES = Object.values(WRITES);
+
 const hasInactiveExtension = (definition: AnyDefinition | undefined, activeLevel: number): boolean =>
   (definition?.extension?.level ?? FIRST_LEVEL) > activeLevel;
 
@@ -86,7 +89,7 @@ export function levelOf(command: Uint8Array, activeLevel: number = FIRST_LEVEL):
   // Decoding is costly, and only needed while an upgrade that adds or extends a write has not been finalized.
   const needsDecoding = definition?.hasTraits
     ? (activeLevel < LEVEL_6 && hasTrait(command, Trait.IsOfMirror)) ||
-      Object.values(WRITES).some((write) => write.level! > activeLevel || hasInactiveExtension(write, activeLevel))
+      ALL_WRITES.some((write) => write.level! > activeLevel || hasInactiveExtension(write, activeLevel))
     : hasInactiveExtension(definition, activeLevel);
   const decoded = needsDecoding ? decodeCommand(command) : null;
   const level = decoded !== null && 'command' in decoded ? levelOfCommand(decoded.command) : definition?.level;
@@ -95,6 +98,16 @@ export function levelOf(command: Uint8Array, activeLevel: number = FIRST_LEVEL):
 
 const hasTrait = (command: Uint8Array, trait: number): boolean =>
   traitsOf(command)?.hasTraits === true && ((command[COMMAND_HEAD_BYTES] ?? 0) & trait) !== 0;
+
+const BY_TRAITS = Array.from({ length: 256 }, (_, traits) => {
+  const command = Buffer.alloc(COMMAND_HEAD_BYTES + 1);
+  command.set([COMMAND_VERSION, txn.tag]);
+  command[COMMAND_HEAD_BYTES] = traits;
+  return command;
+});
+
+/** Returns a transaction that consists of its traits, for a check that needs nothing else. It cannot be proposed. */
+export const commandWithTraits = (traits: number): Buffer => BY_TRAITS[traits]!;
 
 export const isTxn = (command: Uint8Array): boolean => traitsOf(command)?.kind === 'txn';
 

@@ -16,7 +16,7 @@ import { type RangeReads, readNow } from './commands/list.ts';
 import { malformed } from './format/command-fields.ts';
 import type { Malformed } from './format/types.ts';
 import type { RowSweeper } from './migration/row-sweeper.ts';
-import type { AnyDefinition, KvCommand } from './registry.ts';
+import { type AnyDefinition, definitionOf, type KvCommand } from './registry.ts';
 import type { StoreState } from './state/store-state.ts';
 
 /** How many decoded commands are kept until they are applied. Any others are decoded a second time. */
@@ -58,8 +58,8 @@ export class EntryLoader {
     this.#state = state;
   }
 
-  screen(data: Uint8Array): Malformed | null {
-    const decoded = decode(data, this.#supportedLevel);
+  screen(data: Uint8Array, command?: KvCommand): Malformed | null {
+    const decoded = command ? { data, definition: definitionOf(command), command } : decode(data, this.#supportedLevel);
     if (!('command' in decoded)) return decoded;
     this.#screenedBytes = data.length + (this.#screened.length === 0 ? 0 : this.#screenedBytes);
     if (this.#screened.length < MAX_DECODED_COMMANDS && this.#screenedBytes <= MAX_SCREENED_BYTES)
@@ -97,9 +97,10 @@ export class EntryLoader {
     if (this.#pins === undefined) return null;
     if (definition.load !== undefined) return definition.load(state, command, this.#pins);
     const keys = this.#rowsOf(decoded);
+    if (keys.length === 0) return null;
     // A command's only row needs no pin, because nothing can evict it before it is read.
-    if (keys.length === 1 && state.rows.loader?.isCached(keys[0]!)) return null;
-    return this.#pins.add(keys);
+    const loader = state.rows.loader!;
+    return (keys.length === 1 ? loader.isCached(keys[0]!) : loader.pin(keys)) ? null : this.#pins.add(keys);
   }
 
   /** Fills `loadedRanges`. No entry is applied between the calls, so the rows that it already has remain current. */

@@ -7,6 +7,7 @@ export type {
 export type { BackupPage, BackupView } from './backup/backup-view.ts';
 export {
   addsData,
+  commandWithTraits,
   decodeCommand,
   decodeKeyWrite,
   encodeCommand,
@@ -41,12 +42,14 @@ export {
   awaitedKeysOf,
   distinctKeys,
   keysOf,
+  keysOfMember,
   keysOfMembers,
   type LockKey,
   lockKey,
+  lockKeyOf,
   lockName,
   logTailsOf,
-  readNames,
+  readKeysOf,
   writtenNames,
 } from './format/txn-keys.ts';
 export type {
@@ -55,6 +58,7 @@ export type {
   Decision,
   Declined,
   MemberParts,
+  ShardVote,
   StepResult,
   TxnId,
   TxnPart,
@@ -74,13 +78,14 @@ export type { HistoryLimits } from './state/history.ts';
 export { IdempotencyChecks } from './state/store-state.ts';
 export type { JournalSize } from './state/totals-table.ts';
 export type { Prepared, TxnView } from './state/txn-table.ts';
-export type { ShardVote } from './txn/commit-command.ts';
+export { splitter } from './txn/commit-command.ts';
 export { allHold, commitRevision, conclude, miscountedSlot, positionsOf } from './txn/conclude.ts';
 export { DEFERRED } from './txn/member-loading.ts';
 export { membersOf, NO_SHIFT } from './txn/members.ts';
 export { decodePart, encodePart, traitsOf, traitsOfAll } from './txn/part-codec.ts';
 export type { Commit } from './txn/participant-commands.ts';
 export { hasSmallRanges } from './txn/range-votes.ts';
+export { hasGets } from './txn/read-limit.ts';
 export type { ReadPart } from './txn/read-part.ts';
 export { isRefutable } from './txn/refute.ts';
 export { emptyPart, type ShardPart, split } from './txn/split.ts';

@@ -55,7 +55,7 @@ import { estimateRecords } from './migration/page-command.ts';
 import { RecordExport } from './migration/record-export.ts';
 import { RowSweeper } from './migration/row-sweeper.ts';
 import { type SlotCopy, slotCopies } from './recovery/slot-copies.ts';
-import type { KvResult } from './registry.ts';
+import type { KvCommand, KvResult } from './registry.ts';
 import { rowFault } from './row-faults.ts';
 import { SubjectKind, type TrackedChange } from './state/change-table.ts';
 import { consumerKeys } from './state/consumer-index.ts';
@@ -82,10 +82,8 @@ type CheckpointCallback = (checkpoint: Checkpoint | null) => void;
 
 const MISSING: LookupResult = { kind: 'missing' };
 const TXN_TAGS = [txn, txnBegin, txnPrepare, txnDecide, txnFinish, txnLock, txnCommit].map(({ tag }) => tag);
-/** These neither release the locks of a transaction nor change the owner of a slot, for which followers may wait. */
-const ROUTINE_TAGS = [batch, txn, txnBegin, txnPrepare, txnLock, txnCommit, txnForget, expire, trim].map(
-  ({ tag }) => tag,
-);
+/** These do not change the owner of a slot, for which followers may wait. For locks, see `awaitUnlock`. */
+const ROUTINE_TAGS = [...TXN_TAGS, ...[batch, txnForget, expire, trim].map(({ tag }) => tag)];
 const TXN_BYTES_PER_WEIGHT = 128;
 
 export class KvStateMachine implements StateMachine {
@@ -124,8 +122,8 @@ export class KvStateMachine implements StateMachine {
     return this.#state;
   }
 
-  screen(data: Uint8Array): Malformed | null {
-    return this.#entries.screen(data);
+  screen(data: Uint8Array, decoded?: KvCommand): Malformed | null {
+    return this.#entries.screen(data, decoded);
   }
 
   mayApplyLate(data: Uint8Array): boolean {
@@ -148,7 +146,8 @@ export class KvStateMachine implements StateMachine {
   }
 
   /** Applies a committed entry. Throws `UnsupportedFormatError` or `CorruptStateError`. */
-  apply(entry: Entry): KvResult {
+  apply(entry: Entry, isAwaited = true): KvResult {
+    this.#opened.isAwaited = isAwaited;
     try {
       return this.#apply(entry);
     } finally {

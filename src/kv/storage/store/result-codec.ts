@@ -12,11 +12,13 @@
  *   lease               := length:u8 ascii             -- empty without one
  *   malformed           := utf8
  *   missing, conflict   :=
+ *   evaluated           := length:u32 json evaluations    -- verdicts whose vote has evaluations, which stay bytes
  *   json                := JSON of any other result
  */
 
 import { ByteReader, DecodeError } from '../../../raft/byte-reader.ts';
 import { SlotState } from '../../../shardctrl/index.ts';
+import { ByteWriter } from '../../api/format/byte-writer.ts';
 import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE } from '../../api/format/content-type.ts';
 import type { LookupResult, NotServing } from './format/types.ts';
 import { type KvResult, RESULT_KINDS } from './registry.ts';
@@ -34,6 +36,7 @@ const Kind = {
   Found: 8,
   Json: 10,
   Omitted: 11,
+  Evaluated: 12,
 } as const;
 
 const BINARY_KINDS: readonly unknown[] = [
@@ -88,8 +91,22 @@ export function encodeResult(result: KvResult): Buffer {
     case 'malformed':
       return withText(Kind.Malformed, result.detail);
     default:
-      return withText(Kind.Json, JSON.stringify(result));
+      return result.kind === 'verdicts' && result.vote?.evaluations
+        ? encodeEvaluated({ ...result, vote: { ...result.vote, evaluations: undefined } }, result.vote.evaluations)
+        : withText(Kind.Json, JSON.stringify(result));
   }
+}
+
+function encodeEvaluated(rest: KvResult, evaluations: Buffer): Buffer {
+  const json = Buffer.from(JSON.stringify(rest));
+  const writer = new ByteWriter(6 + json.length + evaluations.length);
+  return writer.u8(FORMAT).u8(Kind.Evaluated).bytes32(json).raw(evaluations).done();
+}
+
+function readEvaluated(reader: ByteReader): KvResult {
+  const rest = readJson(reader.bytes32('verdicts').toString());
+  if (rest.kind !== 'verdicts' || !rest.vote) throw new DecodeError('has evaluations without a vote');
+  return { ...rest, vote: { ...rest.vote, evaluations: reader.raw(reader.remaining, 'evaluations') } };
 }
 
 function encodeNotServing({ slot, state, move }: NotServing): Buffer {
@@ -151,6 +168,8 @@ export function decodeResult(bytes: Uint8Array): KvResult | Undecodable {
         return readNotServing(reader);
       case Kind.Malformed:
         return { kind: 'malformed', detail: readText(reader) };
+      case Kind.Evaluated:
+        return readEvaluated(reader);
       case Kind.Json:
         return readJson(readText(reader));
       default:

@@ -206,7 +206,7 @@ export class Applier {
       to++;
       this.#terms = withEntry(this.#terms, previousTerm, entry);
       previousTerm = entry.term;
-      const result = entry.kind === EntryKind.Command ? machine.apply(entry) : undefined;
+      const result = entry.kind === EntryKind.Command ? machine.apply(entry, isAwaited) : undefined;
       if (isAwaited) results.push(result);
       const fork = machine.takeFork?.();
       if (fork) this.#offerOnceWritten(fork);

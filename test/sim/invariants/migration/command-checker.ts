@@ -88,8 +88,9 @@ export class CommandChecker {
         KvStateMachine.prototype,
         'apply',
         (apply) =>
-          function (this: KvStateMachine, entry: Entry) {
-            return self.applied(this, entry, () => apply.call(this, entry));
+          function (this: KvStateMachine, entry: Entry, isAwaited = true) {
+            // The checks need the whole result from the first replica, even if that is a follower.
+            return self.applied(this, entry, (isFirst) => apply.call(this, entry, isAwaited || isFirst), isAwaited);
           },
       ),
       spyOn(
@@ -124,10 +125,16 @@ export class CommandChecker {
     return group;
   }
 
-  applied(machine: MachineView & Counters, entry: Entry, apply: () => KvResult): KvResult {
+  applied(
+    machine: MachineView & Counters,
+    entry: Entry,
+    apply: (isFirst: boolean) => KvResult,
+    isAwaited = true,
+  ): KvResult {
     const group = this.#groupOf.get(machine);
     if (group === undefined) throw new Error('apply called on a state machine that was never opened');
-    return entry.index > group.index ? this.#first(group, machine, entry, apply) : this.#again(group, entry, apply);
+    if (entry.index > group.index) return this.#first(group, machine, entry, () => apply(true));
+    return this.#again(group, entry, apply(false), isAwaited);
   }
 
   read(
@@ -185,9 +192,10 @@ export class CommandChecker {
     }
   }
 
-  #again(group: Group, entry: Entry, apply: () => KvResult): KvResult {
-    const result = apply();
-    if (!isStep(entry)) return result;
+  #again(group: Group, entry: Entry, result: KvResult, isAwaited: boolean): KvResult {
+    // A replica that does not respond leaves out parts of these results. The state hashes show what it has stored.
+    const isPartial = !isAwaited && ['committed', 'decided', 'verdicts', 'voted', 'begun'].includes(result.kind);
+    if (!isStep(entry) || isPartial) return result;
     const before = group.results.get(entry.index);
     const now = JSON.stringify(result);
     if (before !== now)

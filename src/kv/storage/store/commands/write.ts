@@ -26,7 +26,7 @@ export interface KeyAccess
   extends Pick<KeyHandle, 'revision' | 'version' | 'lease' | 'clockMs' | 'read' | 'put' | 'putStamped' | 'delete'> {
   /** Opens another of the keys that `keysOfOp` or `derivedKeys` returns. */
   open(key: Uint8Array): KeyAccess;
-  /** Absent in a transaction, where all writes share a revision anyway. */
+  /** Absent while a transaction is staged, since all of its writes will share a revision anyway. */
   shareRevision?(revision: number): void;
 }
 

@@ -5,14 +5,16 @@
  *   outcome  := (0 | 1 | 2 list(branch:u8)) revision:f64    -- 0: failure, 1: success, 2: shared commit, or no effect
  *   decision := outcome list(position) manifest
  *   manifest := list(position list(key) [member:u16]) [started_ms:f64]    -- the time is absent if the list is empty
+ *   shift    := unix_offset_ms:f64 ttl_margin_ms:f64    -- the offset may be negative
  *
  * Only a shared commit has a serial, a list of branches and members. It needs feature level 3.
  */
 import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.ts';
 import { shardName } from '../../../../shardctrl/index.ts';
-import type { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { attachment, memoize } from '../../../api/memoize.ts';
 import { readList, readPosition, writeList, writePosition } from './command-fields.ts';
-import type { Decision, TxnId } from './txn-types.ts';
+import type { Committed, Decision, Manifest, TimeShift, TxnId } from './txn-types.ts';
 
 type Outcome = Omit<Decision, 'participants'>;
 
@@ -75,15 +77,25 @@ export const writeCommit = (writer: ByteWriter, commit: Outcome): void =>
 
 export const readCommit = (reader: ByteReader): Outcome => withManifest(reader, readOutcome(reader));
 
-function writeManifest(writer: ByteWriter, { succeeded, manifest }: Outcome): void {
-  writeList(writer, manifest?.parts ?? [], ({ shard, index, keys, member = 0 }) => {
-    writeList(writePosition(writer, [shard, index]), keys, (name) => writeName(writer, name));
-    if (typeof succeeded !== 'boolean') writer.u16(member);
+/** A manifest goes into a row, into histories and to each participant, but is encoded only once. */
+const manifestBytes = attachment<Manifest, Buffer>();
+
+const encodeManifest = memoize(({ parts, startedMs }: Manifest, isShared: boolean): Buffer => {
+  const writer = new ByteWriter();
+  writeList(writer, parts, ({ shard, index, keys, member = 0 }) => {
+    writeList(writer.f64(shard).f64(index), keys, (name) => writeName(writer, name));
+    if (isShared) writer.u16(member);
   });
-  if (manifest !== undefined) writer.f64(manifest.startedMs);
+  return writer.f64(startedMs).done();
+}, manifestBytes);
+
+function writeManifest(writer: ByteWriter, { succeeded, manifest }: Outcome): void {
+  if (manifest === undefined) writer.u32(0);
+  else writer.raw(encodeManifest(manifest, typeof succeeded !== 'boolean'));
 }
 
 function withManifest<T extends Outcome>(reader: ByteReader, outcome: T): T {
+  const { offset } = reader;
   const parts = readList(reader, () => {
     const [shard, index] = readPosition(reader);
     const keys = readList(reader, () => reader.latin1('key'));
@@ -91,5 +103,25 @@ function withManifest<T extends Outcome>(reader: ByteReader, outcome: T): T {
       ? { shard, index, keys }
       : { shard, index, keys, member: reader.u16('member') };
   });
-  return parts.length === 0 ? outcome : { ...outcome, manifest: { parts, startedMs: reader.count('start time') } };
+  if (parts.length === 0) return outcome;
+  const manifest = { parts, startedMs: reader.count('start time') };
+  manifestBytes.set(manifest, reader.since(offset));
+  return { ...outcome, manifest };
+}
+
+export const writeShift = (writer: ByteWriter, { unixOffsetMs, ttlMarginMs }: TimeShift): ByteWriter =>
+  writer.f64(unixOffsetMs).f64(ttlMarginMs);
+
+export function readShift(reader: ByteReader): TimeShift {
+  const unixOffsetMs = reader.raw(8, 'clock offset').readDoubleLE();
+  if (!Number.isSafeInteger(unixOffsetMs)) throw new DecodeError('has an invalid clock offset');
+  return { unixOffsetMs, ttlMarginMs: reader.count('TTL margin') };
+}
+
+export function readResult(json: Buffer): Committed {
+  try {
+    return { ...JSON.parse(json.toString()), kind: 'committed' };
+  } catch {
+    throw new DecodeError('has an invalid result');
+  }
 }

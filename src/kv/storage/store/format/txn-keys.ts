@@ -7,6 +7,7 @@ import { entryKey } from '../../../api/data/log-keys.ts';
 import { OP_TRAITS } from '../../../api/data/op-traits.ts';
 import { queueKey } from '../../../api/format/lease-codec.ts';
 import { memoize } from '../../../api/memoize.ts';
+import { recordKey } from './key-layout.ts';
 
 const LAST_POSITION = '9'.repeat(20);
 
@@ -25,10 +26,22 @@ export const lockKey = (key: Uint8Array): LockKey => ({
   slot: slotOfKey(key),
 });
 
+/** Returns the key that an operation names. All steps of a transaction get the same object, so it is derived once. */
+export const lockKeyOf: (op: TxnOp | Compare) => LockKey = memoize(({ key }) => lockKey(key));
+
+/** Returns the key of the row that stores the record. */
+export const rowKeyOf: (key: LockKey) => Buffer = memoize(({ key }) => recordKey(key));
+
+const isLock = (op: TxnOp | Compare): boolean =>
+  'isLock' in op ? op.isLock : 'kind' in op && OP_TRAITS[op.kind].isLock;
+
 /** Returns the keys that an operation may read or write: its own and, for a lock, the queue in the same slot. */
-export function keysOfOp(op: TxnOp | Compare): Uint8Array[] {
-  const isLock = 'isLock' in op ? op.isLock : 'kind' in op && OP_TRAITS[op.kind].isLock;
-  return isLock ? [op.key, queueKey(op.key)] : [op.key];
+export const keysOfOp = (op: TxnOp | Compare): Uint8Array[] => (isLock(op) ? [op.key, queueKey(op.key)] : [op.key]);
+
+/** Adds `keysOfOp` to `keys`. */
+function addKeys(keys: LockKey[], op: TxnOp | Compare): void {
+  keys.push(lockKeyOf(op));
+  if (isLock(op)) keys.push(lockKey(queueKey(op.key)));
 }
 
 const isAppend = (op: TxnOp): op is AppendCommand => op.kind === 'append';
@@ -51,25 +64,20 @@ export function awaitedKeysOf(part: TxnRequest, keys = keysOf(part)): readonly L
   return appends.length === 0 ? keys : distinctKeys([...keys, ...logTailsOf(appends)]);
 }
 
-/** The keys of wide transactions, which several steps need and which take long to sort. */
-const sortedKeys = new WeakMap<TxnRequest, readonly LockKey[]>();
-
 /**
  * Returns the distinct keys of the comparisons and both branches. The first is the anchor: the smallest counter of a log
  * that the transaction appends to, or else the smallest key. The others are in byte order.
  */
-export function keysOf(txn: TxnRequest): readonly LockKey[] {
-  const known = txn.limitsStoredBytes ? sortedKeys.get(txn) : undefined;
-  if (known !== undefined) return known;
+export const keysOf: (txn: TxnRequest) => readonly LockKey[] = memoize((txn) => {
   const named: LockKey[] = [];
-  for (const list of [txn.compare, txn.success, txn.failure])
-    for (const op of list) for (const key of keysOfOp(op)) named.push(lockKey(key));
+  for (const test of txn.compare) addKeys(named, test);
+  for (const op of txn.success) addKeys(named, op);
+  for (const op of txn.failure) addKeys(named, op);
   const keys = distinctKeys(named);
   const appends = appendsOf(txn);
   if (appends.length > 0) moveLogToFront(keys, appends);
-  if (txn.limitsStoredBytes) sortedKeys.set(txn, keys);
   return keys;
-}
+});
 
 function moveLogToFront(keys: LockKey[], appends: readonly AppendCommand[]): void {
   const logs = new Set(appends.map(({ key }) => lockName(key)));
@@ -78,29 +86,43 @@ function moveLogToFront(keys: LockKey[], appends: readonly AppendCommand[]): voi
 }
 
 /** Sorts `keys` in byte order, and returns them without duplicates. */
-export const distinctKeys = (keys: LockKey[]): LockKey[] =>
-  keys
+export function distinctKeys(keys: LockKey[]): LockKey[] {
+  // Most transactions have one or two keys on a shard, and `sort` takes long to set up.
+  if (keys.length < 2) return keys;
+  if (keys.length === 2 && keys[0]!.name !== keys[1]!.name)
+    return keys[0]!.name < keys[1]!.name ? keys : keys.reverse();
+  return keys
     .sort((a, b) => (a.name < b.name ? -1 : Number(a.name > b.name)))
     .filter(({ name }, i) => i === 0 || name !== keys[i - 1]!.name);
+}
 
-/** Returns `keysOf` each member of a shared commit. Several steps need them, so they are computed once for each list. */
-export const keysOfMembers = memoize((parts: readonly (TxnRequest | null)[]): readonly (readonly LockKey[])[] =>
-  parts.map((part) => (part === null ? [] : keysOf(part))),
-);
+const NO_KEYS: readonly LockKey[] = [];
+
+/** Like `keysOf`, for a member of a shared commit, which may be absent. */
+export const keysOfMember = (part: TxnRequest | null): readonly LockKey[] => (part === null ? NO_KEYS : keysOf(part));
+
+/** Returns the distinct keys of all members, in byte order. */
+export function keysOfMembers(parts: readonly (TxnRequest | null)[]): LockKey[] {
+  const keys: LockKey[] = [];
+  for (const part of parts) for (const key of keysOfMember(part)) keys.push(key);
+  return distinctKeys(keys);
+}
 
 export const isEmpty = ({ compare, ranges, success, failure }: TxnRequest): boolean =>
   compare.length + success.length + failure.length === 0 && ranges === undefined;
 
 /** Returns the names of the keys that the operations may write, except the entries of logs. */
 export function writtenNames(ops: readonly TxnOp[]): string[] {
-  const names: string[] = [];
-  for (const op of ops) if (op.kind !== 'get') for (const key of keysOfOp(op)) names.push(lockName(key));
-  return names;
+  const keys: LockKey[] = [];
+  for (const op of ops) if (op.kind !== 'get') addKeys(keys, op);
+  return keys.map(({ name }) => name);
 }
 
-/** Returns the names of the keys whose values, and not only whose revisions, can influence the transaction's result. */
-export function readNames({ compare, success, failure }: TxnRequest): string[] {
-  return [...compare, ...success, ...failure]
-    .filter((op) => ('kind' in op ? OP_TRAITS[op.kind].readsValue : 'value' in op))
-    .flatMap((op) => keysOfOp(op).map(lockName));
+/** Returns the keys whose values, and not only whose revisions, can influence the transaction's result. */
+export function readKeysOf({ compare, success, failure }: TxnRequest): LockKey[] {
+  const keys: LockKey[] = [];
+  for (const test of compare) if ('value' in test) addKeys(keys, test);
+  for (const op of success) if (OP_TRAITS[op.kind].readsValue) addKeys(keys, op);
+  for (const op of failure) if (OP_TRAITS[op.kind].readsValue) addKeys(keys, op);
+  return keys;
 }

@@ -93,12 +93,15 @@ export interface Evaluation {
   /** All of the part's comparisons of keys hold. */
   readonly holds: boolean;
   /** Present if the part has ranges, unless the shard has refuted it. */
-  readonly ranges?: RangeVote;
+  readonly ranges?: RangeVote | undefined;
   readonly success: readonly StepResult[] | null;
   readonly failure: readonly StepResult[] | null;
   /** The shard's revision counter. */
   readonly revision: number;
 }
+
+/** An evaluation that gets the results of one branch once the comparisons of all parts have chosen it. */
+export type PartialEvaluation = { -readonly [Field in keyof Evaluation]: Evaluation[Field] };
 
 /** The part's keys are locked. */
 export interface Vote extends Evaluation {
@@ -149,10 +152,21 @@ export type VotedRecord =
       base64: string,
     ];
 
-/** The state of the keys that a shard has locked for a shared commit, on which the home evaluates the members. */
+/** A shard's evaluation of its part of one member. */
+export interface MemberVote extends Evaluation {
+  /** The slots of the part's keys, from which the home can tell the part. */
+  readonly slots: readonly number[];
+}
+
+/** What the home needs to know about the keys that a shard has locked for a shared commit. */
 export interface SharedVote extends Pick<Vote, 'index' | 'revision' | 'handoff'> {
   /** The shard's clock when it took the locks. */
   readonly clockMs: number;
   readonly shift: TimeShift;
+  /** The keys of the members that the home has to evaluate. */
   readonly records: readonly VotedRecord[];
+  /** A JSON list with a `MemberVote` for each of the other members, and null elsewhere. Needs feature level 6. */
+  readonly evaluations?: Buffer | undefined;
 }
+
+export type ShardVote = SharedVote & { readonly shard: GroupId };

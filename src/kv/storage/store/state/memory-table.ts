@@ -15,6 +15,8 @@ export interface RowFormat<T, Id = never> {
   readonly table: Table;
   /** Names a row in error messages, such as "a receipt". */
   readonly name: string;
+  /** Saves decoding a new row. For short-lived rows, whose value equals what `read` returns and never changes. */
+  readonly keepsValue?: true;
   keyOf(id: Id): Buffer;
   write(writer: ByteWriter, value: T): void;
   read(reader: ByteReader): T;
@@ -34,7 +36,8 @@ export class MemoryTable<T, Id> {
 
   /** Rejects with `CorruptStateError`. */
   async open(engine: RowReader): Promise<void> {
-    for (const { key, value } of await tableRows(engine, this.#format.table)) this.#add(key, value);
+    for (const { key, value } of await tableRows(engine, this.#format.table))
+      this.#add(key, value, decodeRow(this.#format, key, value));
   }
 
   get bytes(): number {
@@ -50,13 +53,13 @@ export class MemoryTable<T, Id> {
     return this.#entries.get(this.#format.keyOf(id).toString('latin1'))?.value;
   }
 
-  /** Returns the stored copy, which shares no memory with `value`. */
+  /** Returns what the table holds. Unless the format `keepsValue`, that is a copy that shares no memory with `value`. */
   put(rows: StateRows, id: Id, value: T): T {
     this.delete(rows, id);
     const key = this.#format.keyOf(id);
     const row = writeCheckedRow(key, (writer) => this.#format.write(writer, value));
     rows.put(key, row);
-    return this.#add(key, row);
+    return this.#add(key, row, this.#format.keepsValue ? value : decodeRow(this.#format, key, row));
   }
 
   delete(rows: StateRows, id: Id): void {
@@ -71,8 +74,7 @@ export class MemoryTable<T, Id> {
     rows.delete(key);
   }
 
-  #add(key: Buffer, row: Buffer): T {
-    const value = decodeRow(this.#format, key, row);
+  #add(key: Buffer, row: Buffer, value: T): T {
     this.#entries.set(key.toString('latin1'), { value, row });
     this.#bytes += row.length;
     hashPair(HASH_SEED, key, row);

@@ -90,6 +90,8 @@ export class StoreState {
   bytesRead = 0;
   /** While an entry is applied, the rows of each of its `readsRanges` as they were before it. */
   loadedRanges: (readonly EngineRow[])[] = [];
+  /** While an entry is applied, false if nobody waits for its result. Only the result may depend on this. */
+  isAwaited = true;
   /** Set by an entry that starts a split, until the runtime takes it. */
   fork: Fork | null = null;
   onMark: ((checkpointId: string, index: number) => void) | undefined;

@@ -26,7 +26,7 @@ export interface Prepared {
   /** In byte order. */
   readonly keys: readonly LockKey[];
   /** No key in these can be written or locked, but other parts can lock the same ranges. */
-  readonly ranges?: readonly KeyRange[];
+  readonly ranges?: readonly KeyRange[] | undefined;
   /** The encoded part or, for a shared commit, the encoded members. See `membersOf`. */
   readonly part: Buffer;
 }
@@ -40,6 +40,7 @@ export const PREPARED_ROW: RowFormat<Prepared, TxnId> = {
   table: Table.TxnPrepared,
   keyOf: (id) => txnKey(Table.TxnPrepared, id),
   name: 'a prepared transaction',
+  keepsValue: true,
   write(writer, { id, index, clockMs, keys, ranges = [], part }) {
     writeId(writer, id).f64(index).f64(clockMs);
     writeList(writer, keys, ({ key }) => writer.bytes16(key));
@@ -60,6 +61,7 @@ export const RECORD_ROW: RowFormat<TxnRecord, TxnId> = {
   table: Table.TxnRecord,
   keyOf: (id) => txnKey(Table.TxnRecord, id),
   name: 'a transaction record',
+  keepsValue: true,
   write(writer, record) {
     writeId(writer, record.id);
     if (record.decision !== null) writeDecision(writer.u16(record.anchorSlot), record.decision);
@@ -120,6 +122,7 @@ export class TxnTable {
 
   /** Returns a part that has locked the key or a range around it. */
   blockerOf(name: string): Prepared | undefined {
+    if (this.#rangeLocks.size === 0) return this.#holders.get(name);
     for (const [holder, ranges] of this.#rangeLocks) if (isInRanges(ranges, name)) return holder;
     return this.#holders.get(name);
   }
@@ -157,7 +160,7 @@ export class TxnTable {
 
   #index(prepared: Prepared): void {
     for (const { name } of prepared.keys) this.#holders.set(name, prepared);
-    if (prepared.ranges !== undefined) this.#rangeLocks.set(prepared, prepared.ranges.map(lockRange));
+    if (prepared.ranges?.length) this.#rangeLocks.set(prepared, prepared.ranges.map(lockRange));
   }
 
   /** `prepared` must be the table's own object, by which locks and listeners identify their holder. */
@@ -188,7 +191,6 @@ export class TxnTable {
     return this.allRecords().some((record) => record.decision !== null && containsSlot(slots, record.anchorSlot));
   }
 
-  /** Returns the stored copy. */
   putRecord(rows: StateRows, record: TxnRecord): TxnRecord {
     if (this.record(record.id)?.decision) throw new Error('invariant: a decision is replaced');
     return this.#records.put(rows, record.id, record);

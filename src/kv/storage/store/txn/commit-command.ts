@@ -1,58 +1,35 @@
 /**
  * The `txn_commit` command: the commit point of a shared commit, in the log of its home. It runs the members in order,
- * on the home's own keys and on the records that the other shards have locked. It writes the home's keys, and stores the
- * branches that the other shards have to replay. See docs/design/transactions.md.
+ * on the home's own keys and on the votes of the other shards. It writes the home's keys, and stores the branches that
+ * the other shards have to replay. See docs/design/transactions.md.
  *
- *   body   := traits:u8 id term:f64 members list(vote) list(member:u16 length:u32 json)
- *   vote   := position clock_ms:f64 revision:f64 shift list(position) list(record)
- *   record := key revision:f64 [version:f64 expires_ms:f64 lease:text type:text length:u32 value]    -- 0: missing
- *   text   := length:u16 bytes
+ *   body := traits:u8 id term:f64 members votes    -- see vote-codec.ts
  */
-import type { ByteReader } from '../../../../raft/byte-reader.ts';
-import type { GroupId } from '../../../../raft/index.ts';
-import { LEVEL_3, type LogPosition } from '../../../../shardctrl/index.ts';
-import type { KvRecord } from '../../../api/data/keys.ts';
-import type { ByteWriter } from '../../../api/format/byte-writer.ts';
+import { LEVEL_3, LEVEL_6, type LogPosition } from '../../../../shardctrl/index.ts';
 import { MAX_TXN_RESULT_BYTES } from '../../../api/limits/cluster-limits.ts';
-import { applyWrite } from '../commands/apply-write.ts';
 import { defineCommand } from '../commands/definition.ts';
-import { readList, readPosition, writeList, writePosition } from '../format/command-fields.ts';
-import { readId, writeId, writeName } from '../format/txn-codec.ts';
-import { keysOfMembers, lockName, writtenNames } from '../format/txn-keys.ts';
-import type {
-  Committed,
-  Decision,
-  Declined,
-  SharedVote,
-  TxnId,
-  TxnPart,
-  VotedRecord,
-  WrittenPart,
-} from '../format/txn-types.ts';
+import { readId, writeId } from '../format/txn-codec.ts';
+import { keysOf, keysOfMember, writtenNames } from '../format/txn-keys.ts';
+import type { Decision, Declined, PartialEvaluation, TxnId, TxnPart, WrittenPart } from '../format/txn-types.ts';
+import { evaluationsOf, readVotes, toRecord, type Votes, writeVotes } from '../format/vote-codec.ts';
 import type { StoreState } from '../state/store-state.ts';
-import { conclude, positionsOf, resultBytes } from './conclude.ts';
-import { DetachedKey, type DetachedRecords } from './detached-keys.ts';
-import { evaluate, type NotAdmitted, newEntriesOf, obstacle, remember, replay, write } from './execute.ts';
-import { readResult } from './home-commands.ts';
+import { allHold, conclude, positionsOf, resultsBytes } from './conclude.ts';
+import type { DetachedRecords } from './detached-keys.ts';
+import { Execution, type NotAdmitted, newEntriesOf, obstacle, remember, replay } from './execute.ts';
 import { DEFERRED, memberLoading, storedBytesCheck } from './member-loading.ts';
 import { shiftPart } from './members.ts';
-import { type Members, readMembers, readShift, writeMembers, writeShift } from './part-codec.ts';
+import { type Members, readMembers, writeMembers } from './part-codec.ts';
 import { recordingObstacle } from './refute.ts';
-import { split } from './split.ts';
-
-export type ShardVote = SharedVote & { readonly shard: GroupId };
+import { type ShardPart, split } from './split.ts';
 
 /** `parts` are whole transactions. A put on another shard needs its value only if a member reads that key. */
-interface CommitCommand extends Members {
+interface CommitCommand extends Members, Votes {
   readonly kind: 'txn_commit';
   /** Those of the home's parts only: a home that is full may still coordinate puts on other shards. */
   readonly traits: number;
   readonly id: TxnId;
   /** The home's Raft term when the attempt began. */
   readonly term: number;
-  readonly votes: readonly ShardVote[];
-  /** The results of the members that another shard has refuted. They are only recorded for retries. */
-  readonly refuted: readonly (readonly [member: number, result: Committed])[];
 }
 
 type MemberResult = NotAdmitted | Declined;
@@ -69,81 +46,76 @@ export const txnCommit = defineCommand<CommitCommand, Decided>({
   kind: 'txn_commit',
   tag: 54,
   level: LEVEL_3,
+  extension: { level: LEVEL_6, isUsedBy: ({ votes }) => votes.some(({ evaluations }) => evaluations) },
   results: ['decided'],
   hasTraits: true,
   write(writer, command) {
-    const { traits, id, term, votes, refuted } = command;
-    writeMembers(writeId(writer.u8(traits), id).f64(term), command);
-    writeList(writer, votes, (vote) => writeVote(writer, vote));
-    writeList(writer, refuted, ([member, result]) => writer.u16(member).bytes32(Buffer.from(JSON.stringify(result))));
+    writeMembers(writeId(writer.u8(command.traits), command.id).f64(command.term), command);
+    writeVotes(writer, command);
   },
-  read: (reader) => ({
-    traits: reader.u8('traits'),
-    id: readId(reader, 'shared'),
-    term: reader.count('term'),
-    ...readMembers(reader),
-    votes: readList(reader, () => readVote(reader)),
-    refuted: readList(reader, () => [reader.u16('member'), readResult(reader.bytes32('result'))] as const),
-  }),
+  read(reader) {
+    const [traits, id, term] = [reader.u8('traits'), readId(reader, 'shared'), reader.count('term')];
+    return { traits, id, term, ...readMembers(reader), ...readVotes(reader) };
+  },
   ...memberLoading((_, { parts }: CommitCommand) => parts),
   apply(state, command, index, term) {
     // The leader of a later term does not know the attempt, and tells a participant that asks that it has aborted. The
     // coordinator's node may since have been elected again, with votes whose locks are gone.
     if (term !== command.term) return { kind: 'decided', results: command.parts.map(() => DEFERRED), decision: null };
-    return new Execution(state, command, index).run();
+    return new SharedExecution(state, command, index).run();
   },
 });
 
-class Execution {
+/** Returns a function that divides a member among the shards that have voted for its keys. The others are the home's. */
+export function splitter({ id, votes }: CommitCommand): (txn: TxnPart, member: number) => ShardPart[] {
+  const owners = new Map(votes.flatMap(({ shard, records }) => records.map(([name]) => [name, shard])));
+  return (txn, member) =>
+    split(txn, id.home, ({ name, slot }) => {
+      const evaluator = votes.find((vote) => evaluationsOf(vote)[member]?.slots.includes(slot));
+      return evaluator?.shard ?? owners.get(name) ?? id.home;
+    });
+}
+
+class SharedExecution {
   readonly #state: StoreState;
   readonly #command: CommitCommand;
   readonly #index: number;
-  readonly #votes: ReadonlyMap<GroupId, ShardVote>;
-  /** The shard of each key in the votes. All other keys must be the home's. */
-  readonly #owners = new Map<string, GroupId>();
+  readonly #split: ReturnType<typeof splitter>;
   /** The records in the votes, with the writes of the members so far. */
-  readonly #copies: DetachedRecords = new Map();
+  readonly #copies: DetachedRecords;
   /** The revision of the first member. It exceeds every counter, and so the revision of every key. */
   readonly #revision: number;
   readonly #branches: (boolean | null)[];
   readonly #written: WrittenPart[] = [];
+  #returnedBytes = 0;
 
   constructor(state: StoreState, command: CommitCommand, index: number) {
     const { votes, parts } = command;
     this.#state = state;
     this.#command = command;
     this.#index = index;
-    this.#votes = new Map(votes.map((vote) => [vote.shard, vote]));
+    this.#split = splitter(command);
+    this.#copies = new Map(votes.flatMap(({ records }) => records.map((record) => [record[0], toRecord(record)])));
     this.#revision = Math.max(state.revision, ...votes.map(({ revision }) => revision)) + 1;
     this.#branches = parts.map(() => null);
-    for (const { shard, records } of votes) {
-      for (const record of records) {
-        this.#owners.set(record[0], shard);
-        this.#copies.set(record[0], toRecord(record));
-      }
-    }
   }
 
   run(): Decided {
     const state = this.#state;
-    const { parts } = this.#command;
-    const refuted = new Map(this.#command.refuted);
+    const { parts, refuted } = this.#command;
     const unloaded = storedBytesCheck(state, parts);
-    let returnedBytes = 0;
     const results = parts.map((txn, member): MemberResult => {
-      if (txn === null || returnedBytes > MAX_TXN_RESULT_BYTES) return DEFERRED;
-      const anchor = keysOfMembers(parts)[member]![0]!;
+      if (txn === null || this.#returnedBytes > MAX_TXN_RESULT_BYTES) return DEFERRED;
+      const anchor = keysOf(txn)[0]!;
       // The record comes first, because a request's own commit makes the comparisons of its retry false. It may stem
       // from an earlier member of this entry.
       const replayed = replay(state, txn, anchor);
       if (replayed !== null) return replayed;
-      const known = refuted.get(member);
+      const known = refuted.find(([other]) => other === member)?.[1];
       const result = known
         ? (recordingObstacle(state, txn, anchor) ?? known)
         : (unloaded[member] ?? this.#execute(txn, member));
-      if (result.kind !== 'committed') return result;
-      remember(state, txn, anchor, result);
-      if (!known) for (const step of result.results) returnedBytes += resultBytes(step);
+      if (result.kind === 'committed') remember(state, txn, anchor, result);
       return result;
     });
     return { kind: 'decided', results, decision: this.#storeDecision() };
@@ -151,35 +123,33 @@ class Execution {
 
   #execute(txn: TxnPart, member: number): MemberResult {
     const state = this.#state;
-    const { id, shift } = this.#command;
-    const keys = keysOfMembers(this.#command.parts)[member]!;
+    const { id, shift, votes } = this.#command;
+    const divided = this.#split(txn, member);
+    const local = keysOfMember(divided.find(({ shard }) => shard === id.home)?.part ?? null);
     // The anchor must be served in any case, because the idempotency record and the decision are stored with it.
-    const local = keys.filter(({ name }, i) => i === 0 || !this.#owners.has(name));
-    const blocked = obstacle(state, local) ?? obstacle(state, newEntriesOf(state, txn));
+    const blocked = obstacle(state, [keysOf(txn)[0]!, ...local]) ?? obstacle(state, newEntriesOf(state, txn));
     if (blocked !== null) return blocked;
-    const parts = split(txn, id.home, (key) => this.#owners.get(lockName(key)) ?? id.home).map(({ shard, part }) => {
-      const remote = this.#votes.get(shard);
-      const shifted = shiftPart(part, remote?.shift ?? shift);
-      const vote = evaluate(state, shifted, (remote ?? state).clockMs, remote && this.#copies);
-      return { shard, part, shifted, remote, vote };
+    const parts = divided.map(({ shard, part }) => {
+      const remote = votes.find((vote) => vote.shard === shard);
+      const voted = remote && evaluationsOf(remote)[member];
+      const shifted = voted ? part : shiftPart(part, remote?.shift ?? shift);
+      const execution = voted ? null : new Execution(state, shifted, (remote ?? state).clockMs, remote && this.#copies);
+      const vote: PartialEvaluation = voted ?? { holds: execution!.holds(), success: null, failure: null, revision: 0 };
+      return { shard, part, shifted, remote, execution, vote };
     });
+    const branch = allHold(txn, parts) ? 'success' : 'failure';
+    const needsResults = state.isAwaited || txn.idempotency !== null;
+    for (const { execution, shifted, vote } of parts)
+      if (execution) vote[branch] = execution.run(shifted[branch], needsResults);
+    const positions = needsResults ? positionsOf(parts.flatMap(({ remote }) => remote ?? [])) : [];
     const revision = this.#revision + member;
-    const result = conclude(
-      txn,
-      parts,
-      positionsOf(parts.flatMap(({ remote }) => remote ?? [])),
-      revision,
-      state.level,
-    );
+    const result = conclude(txn, parts, positions, revision, state.level, needsResults);
     if (result.kind !== 'committed') return result;
     this.#branches[member] = result.succeeded;
-    for (const { shard, shifted, remote } of parts) {
-      const ops = result.succeeded ? shifted.success : shifted.failure;
-      if (remote === undefined) write(state, { ops, revision }, state.clockMs);
-      else
-        for (const op of ops)
-          if (op.kind !== 'get') applyWrite(new DetachedKey(this.#copies, op.key, remote.clockMs, revision), op);
-      const keys = writtenNames(ops);
+    for (const { shard, shifted, remote, execution, vote } of parts) {
+      execution?.store({ ops: shifted[branch], revision });
+      this.#returnedBytes += resultsBytes(vote[branch]);
+      const keys = writtenNames(shifted[branch]);
       if (keys.length > 0) this.#written.push({ shard, index: remote?.index ?? this.#index, keys, member });
     }
     return result;
@@ -197,49 +167,7 @@ class Execution {
     const decision = { succeeded: this.#branches, revision: this.#revision, participants, manifest };
     if (manifest !== undefined) history.append({ kind: 'committed', txn: { ...decision, id } });
     // Any served slot keeps the home from retiring while it has the decision.
-    const anchorSlot = keysOfMembers(parts)[this.#written[0]!.member!]![0]!.slot;
+    const anchorSlot = keysOf(parts[this.#written[0]!.member!]!)[0]!.slot;
     return txns.putRecord(rows, { id, decision, anchorSlot }).decision;
   }
 }
-
-function toRecord(record: VotedRecord): KvRecord | null {
-  if (record.length === 1) return null;
-  const [, revision, version, expiresMs, lease, contentType, base64] = record;
-  return { value: Buffer.from(base64, 'base64'), contentType, revision, version, expiresMs, lease: lease || undefined };
-}
-
-function writeVote(writer: ByteWriter, { shard, index, clockMs, revision, shift, handoff, records }: ShardVote): void {
-  writeShift(writePosition(writer, [shard, index]).f64(clockMs).f64(revision), shift);
-  writeList(writer, handoff, (position) => writePosition(writer, position));
-  writeList(writer, records, (voted) => {
-    const record = toRecord(voted);
-    writeName(writer, voted[0]).f64(record?.revision ?? 0);
-    if (record === null) return;
-    writeName(writer.f64(record.version).f64(record.expiresMs), record.lease ?? '');
-    writer.bytes16(Buffer.from(record.contentType)).bytes32(record.value);
-  });
-}
-
-const readVote = (reader: ByteReader): ShardVote => ({
-  shard: reader.count('shard'),
-  index: reader.count('index'),
-  clockMs: reader.count('clock'),
-  revision: reader.count('revision'),
-  shift: readShift(reader),
-  handoff: readList(reader, () => readPosition(reader)),
-  records: readList(reader, (): VotedRecord => {
-    const name = reader.latin1('key');
-    const revision = reader.count('revision');
-    if (revision === 0) return [name];
-    const [version, expiresMs, lease] = [reader.count('version'), reader.count('expiry'), reader.latin1('lease')];
-    return [
-      name,
-      revision,
-      version,
-      expiresMs,
-      lease,
-      reader.bytes16('type').toString(),
-      reader.bytes32('value').toString('base64'),
-    ];
-  }),
-});

@@ -9,7 +9,7 @@ import {
   subtractSlots,
 } from '../../../../shardctrl/index.ts';
 import { notANumberAt } from '../../../api/data/counter.ts';
-import type { RangeCompare, TxnOp, TxnRequest } from '../../../api/data/keys.ts';
+import type { RangeCompare, TxnRequest } from '../../../api/data/keys.ts';
 import { isRefusal } from '../../../api/data/op-traits.ts';
 import { rangeHolds } from '../../../api/data/range-tally.ts';
 import { MAX_TXN_RESULT_BYTES, txnRecordedBytesMax } from '../../../api/limits/cluster-limits.ts';
@@ -25,8 +25,13 @@ interface EvaluatedPart {
 }
 
 /** The size of a result. The remaining fields are small, and their number is bounded. */
-export const resultBytes = (result: StepResult): number =>
-  result.kind === 'found' ? Buffer.byteLength(result.base64, 'base64') + result.contentType.length : 0;
+const resultBytes = (result: StepResult): number =>
+  result.kind === 'found'
+    ? (result.omittedBytes ?? Buffer.byteLength(result.base64, 'base64')) + result.contentType.length
+    : 0;
+
+export const resultsBytes = (results: readonly StepResult[] | null): number =>
+  results?.reduce((sum, result) => sum + resultBytes(result), 0) ?? 0;
 
 /** The size that counts towards the limits on the values that a transaction reads. Below level 6, content types do too. */
 export const limitedBytes = (result: StepResult, level: number): number =>
@@ -37,7 +42,7 @@ export const limitedBytes = (result: StepResult, level: number): number =>
  * cannot change while they are locked, so one more than the highest counter increases the revision of every key.
  */
 export const commitRevision = (parts: readonly EvaluatedPart[]): number =>
-  Math.max(...parts.map(({ vote }) => vote.revision)) + 1;
+  parts.reduce((highest, { vote }) => Math.max(highest, vote.revision), 0) + 1;
 
 /** Returns the votes of the shards that have tallied the range, each with its tally. */
 const votesOn = (range: RangeCompare, parts: readonly EvaluatedPart[]) =>
@@ -65,18 +70,17 @@ export function miscountedSlot({ ranges = [] }: TxnRequest, parts: readonly Eval
 }
 
 /** True if all comparisons hold. The caller must have checked `miscountedSlot`. */
-export const allHold = ({ ranges = [] }: TxnRequest, parts: readonly EvaluatedPart[]): boolean =>
+export const allHold = ({ ranges }: TxnRequest, parts: readonly EvaluatedPart[]): boolean =>
   parts.every(({ vote }) => vote.holds) &&
-  ranges.every((range) =>
-    rangeHolds(
-      range,
-      votesOn(range, parts).map(({ tally }) => tally),
-    ),
-  );
+  (ranges?.every((range) => rangeHolds(range, talliesOf(range, parts))) ?? true);
+
+const talliesOf = (range: RangeCompare, parts: readonly EvaluatedPart[]) =>
+  votesOn(range, parts).map(({ tally }) => tally);
 
 /**
  * Chooses the branch and puts its results in request order. Returns `Invalid` if the branch must not be applied.
  * @param level the shard's feature level. Required while an entry is applied, when all replicas must agree.
+ * @param needsResults false if nobody reads or stores the results. They are then left out.
  */
 export function conclude(
   txn: TxnRequest,
@@ -84,32 +88,33 @@ export function conclude(
   positions: readonly LogPosition[],
   revision = commitRevision(parts),
   level = NEWEST_LEVEL,
+  needsResults = true,
 ): Committed | Invalid {
   const succeeded = allHold(txn, parts);
   const branch = succeeded ? 'success' : 'failure';
-  const gets = txn[branch].filter(({ kind }) => kind === 'get').length;
+  const gets = txn[branch].reduce((count, { kind }) => count + Number(kind === 'get'), 0);
   const maxBytes = txn.idempotency === null ? MAX_TXN_RESULT_BYTES : txnRecordedBytesMax(gets);
-  const byOp = new Map<TxnOp, Committed['results'][number]>();
-  for (const { shard, part, vote } of parts) {
-    const results = vote[branch];
-    if (results === null) return tooLarge(branch, maxBytes);
-    if (results.length !== part[branch].length) throw new Error('invariant: a vote does not match its part');
-    for (const [i, op] of part[branch].entries())
-      byOp.set(op, { ...atRevision(results[i]!, revision), shard: shardName(shard) });
+  let bytes = 0;
+  for (const { part, vote } of parts) {
+    const steps = vote[branch];
+    if (steps === null) return tooLarge(branch, maxBytes);
+    if (steps.length !== part[branch].length) throw new Error('invariant: a vote does not match its part');
+    for (const step of steps) bytes += limitedBytes(step, level);
   }
-  const results = txn[branch].map((op) => byOp.get(op)!);
-  const refusal = refusalIn(results, branch);
-  if (refusal !== null) return refusal;
-  if (results.reduce((sum, result) => sum + limitedBytes(result, level), 0) > maxBytes)
-    return tooLarge(branch, maxBytes);
-  return { kind: 'committed', succeeded, results, positions };
+  const isRefused = parts.some(({ vote }) => vote[branch]!.some(isRefusal));
+  const next = parts.map(() => 0);
+  const results = (needsResults || isRefused ? txn[branch] : []).map((op) => {
+    const at = parts.findIndex(({ part }, i) => part[branch][next[i]!] === op);
+    return located(parts[at]!.vote[branch]![next[at]!++]!, revision, shardName(parts[at]!.shard));
+  });
+  if (isRefused) return refusalIn(results, branch);
+  return bytes > maxBytes ? tooLarge(branch, maxBytes) : { kind: 'committed', succeeded, results, positions };
 }
 
-/** Returns the error of a branch that has an invalid write, or null. A `refused` result takes precedence over others. */
-function refusalIn(results: readonly StepResult[], branch: BranchName): Invalid | null {
+/** Returns the error of a branch that has an invalid write. A `refused` result takes precedence over others. */
+function refusalIn(results: readonly StepResult[], branch: BranchName): Invalid {
   const refusals = results.filter(isRefusal);
-  const refusal = refusals.find(({ kind }) => kind === 'refused') ?? refusals[0];
-  if (refusal === undefined) return null;
+  const refusal = refusals.find(({ kind }) => kind === 'refused') ?? refusals[0]!;
   const operation = { branch, index: results.indexOf(refusal) };
   if (refusal.kind === 'not_a_number') return invalid(refusal.kind, notANumberAt(operation));
   const { code, detail } = refusal.error;
@@ -124,10 +129,13 @@ export function positionsOf(
   return [...new Map(positions.sort(([, a], [, b]) => a - b))];
 }
 
-const atRevision = (result: StepResult, revision: number): StepResult =>
-  result.kind !== 'found' && result.kind !== 'precondition_failed' && 'revision' in result
-    ? { ...result, revision }
-    : result;
+/** Adds what only the whole transaction determines. Results are stored as JSON, so the order of the fields must stay. */
+function located(step: StepResult, revision: number, shard: string): Committed['results'][number] {
+  // By far the most frequent result, and a spread takes many times as long.
+  if (step.kind === 'stored') return { kind: 'stored', created: step.created, revision, version: step.version, shard };
+  const isWritten = step.kind !== 'found' && step.kind !== 'precondition_failed' && 'revision' in step;
+  return isWritten ? { ...step, revision, shard } : { ...step, shard };
+}
 
 function tooLarge(branch: string, maxBytes: number): Invalid {
   const cause = maxBytes < MAX_TXN_RESULT_BYTES ? ', the limit with an Idempotency-Key' : '';

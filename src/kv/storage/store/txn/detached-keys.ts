@@ -15,7 +15,7 @@ export class DetachedKey implements KeyAccess {
   readonly clockMs: number;
   readonly #records: DetachedRecords;
   readonly #name: string;
-  readonly #nextRevision: number;
+  #nextRevision: number;
   #live: KvRecord | null;
 
   constructor(records: DetachedRecords, key: Uint8Array, clockMs: number, revision = 0) {
@@ -43,6 +43,10 @@ export class DetachedKey implements KeyAccess {
 
   open(key: Uint8Array): DetachedKey {
     return new DetachedKey(this.#records, key, this.clockMs, this.#nextRevision);
+  }
+
+  shareRevision(revision: number): void {
+    this.#nextRevision = revision;
   }
 
   read(): KvRecord | null {

@@ -1,11 +1,11 @@
 /**
- * The steps that one shard takes for its part of a transaction: admit, evaluate and write. The last two see the keys as
- * of the same time, so that a key cannot expire between them.
+ * The steps that one shard takes for its part of a transaction: admit, compare, run a branch, and store its changes.
+ * All see the keys as of the same time, so that a key cannot expire between them.
  */
+
 import type { RowPins } from '../../../../raft/index.ts';
-import { slotOfKey } from '../../../../shardctrl/index.ts';
 import { hashTagEnd } from '../../../../shardctrl/model/slots.ts';
-import type { Compare, KvRecord, TxnOp } from '../../../api/data/keys.ts';
+import type { Compare, KvRecord, TxnOp, WriteCommand } from '../../../api/data/keys.ts';
 import { entryKey } from '../../../api/data/log-keys.ts';
 import { isRefusal } from '../../../api/data/op-traits.ts';
 import { MAX_NARROW_TXN_KEYS, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.ts';
@@ -13,10 +13,19 @@ import { entryKeysOf, entryTaken } from '../commands/append.ts';
 import { applyWrite, WRITES } from '../commands/apply-write.ts';
 import { type Conflict, IdempotencyHandle, idempotencyRows } from '../commands/idempotency.ts';
 import { KeyHandle } from '../commands/key-handle.ts';
+import { type StagedChange, StagedKey } from '../commands/staged-key.ts';
 import { type KeyAccess, protectsLocks } from '../commands/write.ts';
-import { recordKey } from '../format/key-layout.ts';
 import { nameRange } from '../format/lock-ranges.ts';
-import { appendsOf, keysOf, keysOfOp, type LockKey, lockKey, lockName, writtenNames } from '../format/txn-keys.ts';
+import {
+  appendsOf,
+  keysOf,
+  type LockKey,
+  lockKey,
+  lockKeyOf,
+  lockName,
+  rowKeyOf,
+  writtenNames,
+} from '../format/txn-keys.ts';
 import type { Committed, Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.ts';
 import { type Blocked, LOCKED } from '../format/types.ts';
 import { loadInSteps, nextStep, ROWS_PER_LOAD, type RowSteps, stepsUpTo } from '../state/row-queries.ts';
@@ -34,18 +43,14 @@ export const TOO_MUCH_STORED = invalid(
   `the keys hold more than ${MAX_TXN_STORED_BYTES} bytes on one shard, the limit with over ${MAX_NARROW_TXN_KEYS} keys`,
 );
 
-/** Lists the rows that any step of the part may read. */
-function rowsOfPart(state: StoreState, part: TxnPart): Buffer[] {
-  const rows = [...part.compare, ...part.success, ...part.failure].flatMap(keysOfOp).map(recordKey);
-  if (part.idempotency === null || rows.length === 0) return rows;
-  return idempotencyRows(state, keysOf(part)[0]!.key, part.idempotency.key, rows);
-}
-
 /** Returns the rows of the part's idempotency record and of `keys`, in the order in which `admit` reads them. */
 export function admittedRows(state: StoreState, part: TxnPart, keys = keysOf(part)): Buffer[] {
-  const anchor = part.idempotency && keysOf(part)[0];
-  const rows = anchor ? idempotencyRows(state, anchor.key, part.idempotency!.key) : [];
-  return [...rows, ...keys.map(({ key }) => recordKey(key))];
+  const rows =
+    part.idempotency && keysOf(part).length > 0
+      ? idempotencyRows(state, keysOf(part)[0]!.key, part.idempotency.key)
+      : [];
+  for (const key of keys) rows.push(rowKeyOf(key));
+  return rows;
 }
 
 /** Yields the rows of `keys`, and for a wide part no more than `admit` will read. */
@@ -58,47 +63,26 @@ export function* admittedSteps(state: StoreState, part: TxnPart, keys: readonly 
 /** Loads the rows of a command that calls `admit` on its `neededPart`. */
 export const partLoading = {
   reads(state: StoreState, { part }: { readonly part: TxnPart }): Buffer[] {
-    if (!hasGets(part))
-      return part.limitsStoredBytes ? nextStep(admittedRows(state, part), 0) : rowsOfPart(state, part);
-    const rows = rowsOfPart(state, part);
-    return nextStep(rows, 0, state.mayBeLarge, part.limitsStoredBytes ? ROWS_PER_LOAD : rows.length);
+    const rows = admittedRows(state, part);
+    const maxRows = part.limitsStoredBytes ? ROWS_PER_LOAD : rows.length;
+    return nextStep(rows, 0, hasGets(part) ? state.mayBeLarge : undefined, maxRows);
   },
   load(state: StoreState, { part }: { readonly part: TxnPart }, pins: RowPins): Promise<void> | null {
-    const mayCut = stopsAtLimit(state) && hasGets(part);
-    if (!mayCut && !part.limitsStoredBytes) return pins.add(rowsOfPart(state, part));
+    if (!part.limitsStoredBytes && state.rows.loader!.pin(admittedRows(state, part))) return null;
     return loadInSteps(pins, function* () {
-      const needed = mayCut ? yield* cutAtLimit(state, part, state.clockMs) : part;
+      const needed = stopsAtLimit(state) ? yield* cutAtLimit(state, part, state.clockMs) : part;
       yield* admittedSteps(state, part, neededKeys(part, needed), pins);
     });
   },
 };
 
-/** Returns null if the part may run, after removing those of its keys that have expired. */
-export function admit(state: StoreState, part: TxnPart, keys: readonly LockKey[]): NotAdmitted | null {
-  const { limitsStoredBytes } = part;
-  // The idempotency record is stored with the anchor, which is the first key. Look for it before any other check, so
-  // that the retry of a committed transaction gets its result even if other keys are now locked or have moved.
-  const notAdmitted = replay(state, part, keys[0]!) ?? obstacle(state, keys);
-  if (notAdmitted !== null) return notAdmitted;
-  // The holder of a key may have committed on its home already, and have yet to write into the range.
-  if (part.ranges !== undefined && state.txns.hasLockedKeysIn(part.ranges.map(nameRange))) return LOCKED;
-  let storedBytes = 0;
-  for (const { slot, key } of keys) {
-    const handle = new KeyHandle(state, slot, key);
-    storedBytes += handle.storedBytes;
-    if (limitsStoredBytes && storedBytes > MAX_TXN_STORED_BYTES) return TOO_MUCH_STORED;
-    handle.removeIfExpired();
-  }
-  return appendsOf(part).length === 0 ? null : obstacle(state, newEntriesOf(state, part));
-}
-
 /** Returns the keys of the entries that the part would append now. The counters of its logs must be served. */
-export function newEntriesOf(state: StoreState, { success, failure }: TxnPart): LockKey[] {
+export function newEntriesOf(state: StoreState, part: TxnPart): LockKey[] {
   const entries: LockKey[] = [];
-  for (const ops of [success, failure]) {
+  for (const ops of appendsOf(part).length === 0 ? [] : [part.success, part.failure]) {
     for (const op of ops) {
       if (op.kind !== 'append') continue;
-      const [entry] = entryKeysOf(new KeyHandle(state, slotOfKey(op.key), op.key), op);
+      const [entry] = entryKeysOf(openKey(state, lockKeyOf(op)), op);
       // The branch cannot be applied, because the counter is not a number.
       if (entry === undefined) break;
       entries.push(lockKey(entry));
@@ -136,27 +120,86 @@ export function remember(state: StoreState, { idempotency }: TxnPart, anchor: Lo
 const recordOf = (state: StoreState, { slot, key }: LockKey, idempotencyKey: string) =>
   new IdempotencyHandle<Committed>(state, slot, key, idempotencyKey);
 
-/**
- * Computes the results of both branches without changing anything, since other shards' comparisons decide between them.
- * Every operation sees the state before the transaction. That matches `write` because a branch writes a key only once.
- * @param copies the records to use instead of this shard's, for the part of another shard
- */
-export function evaluate(state: StoreState, part: TxnPart, clockMs: number, copies?: DetachedRecords): Evaluation {
-  // Handles are not kept, because each holds its value, and a transaction can name a hundred of the largest.
-  const open = (key: Uint8Array): KeyAccess =>
-    copies ? new DetachedKey(copies, key, clockMs) : new KeyHandle(state, slotOfKey(key), key, clockMs);
-  const run = (ops: readonly TxnOp[]): StepResult[] | null => {
+export const openKey = (state: StoreState, key: LockKey, clockMs?: number, revision?: number): KeyHandle =>
+  new KeyHandle(state, key.slot, key.key, clockMs, revision, rowKeyOf(key));
+
+/** An open key holds its value, and a transaction can name a hundred of the largest. */
+const MAX_OPEN_BYTES = 1024 * 1024;
+
+/** One shard's work on a part. It opens each key once and runs each operation once, unless the records are large. */
+export class Execution {
+  readonly #state: StoreState;
+  readonly #part: TxnPart;
+  readonly #clockMs: number;
+  readonly #copies: DetachedRecords | undefined;
+  readonly #open = new Map<string, KeyHandle>();
+  #openedBytes = 0;
+  /** The changes of the branch that ran last. */
+  #changes: StagedChange[] = [];
+
+  /** @param copies the records to use instead of this shard's, for the part of another shard */
+  constructor(state: StoreState, part: TxnPart, clockMs = state.clockMs, copies?: DetachedRecords) {
+    this.#state = state;
+    this.#part = part;
+    this.#clockMs = clockMs;
+    this.#copies = copies;
+  }
+
+  #handleOf(key: LockKey): KeyHandle {
+    const known = this.#open.get(key.name);
+    if (known !== undefined) return known;
+    const handle = openKey(this.#state, key, this.#clockMs);
+    this.#openedBytes += handle.storedBytes;
+    if (this.#openedBytes <= MAX_OPEN_BYTES) this.#open.set(key.name, handle);
+    return handle;
+  }
+
+  #keyOf(op: TxnOp | Compare): KeyAccess {
+    return this.#copies ? new DetachedKey(this.#copies, op.key, this.#clockMs) : this.#handleOf(lockKeyOf(op));
+  }
+
+  /** Returns null if the part may run, after removing those of its keys that have expired. */
+  admit(keys: readonly LockKey[]): NotAdmitted | null {
+    const [state, part] = [this.#state, this.#part];
+    // The idempotency record is stored with the anchor, which is the first key. Look for it before any other check, so
+    // that the retry of a committed transaction gets its result even if other keys are now locked or have moved.
+    const notAdmitted = replay(state, part, keys[0]!) ?? obstacle(state, keys);
+    if (notAdmitted !== null) return notAdmitted;
+    // The holder of a key may have committed on its home already, and have yet to write into the range.
+    if (part.ranges !== undefined && state.txns.hasLockedKeysIn(part.ranges.map(nameRange))) return LOCKED;
+    for (const key of keys) {
+      const handle = this.#handleOf(key);
+      if (part.limitsStoredBytes && this.#openedBytes > MAX_TXN_STORED_BYTES) return TOO_MUCH_STORED;
+      handle.removeIfExpired();
+    }
+    return obstacle(state, newEntriesOf(state, part));
+  }
+
+  /** True if all of the part's comparisons of keys hold. */
+  holds(): boolean {
+    if (this.#part.compare.length === 0) return true;
+    // A large record is read from the engine each time, and 2,000 comparisons may all name the same one.
+    const revisions = new Map<string, number | null>();
+    return this.#part.compare.every((test) => {
+      if ('value' in test) return this.#keyOf(test).read()?.value.equals(test.value) === true;
+      const revision = revisions.getOrInsertComputed(lockKeyOf(test).name, () => this.#keyOf(test).revision);
+      return 'exists' in test ? (revision !== null) === test.exists : (revision ?? 0) === test.revision;
+    });
+  }
+
+  /**
+   * Runs a branch without storing anything, so every operation sees the state before the transaction. Returns null if
+   * the values that it reads are too large.
+   * @param needsValues false if only the sizes of those values matter
+   */
+  run(ops: readonly TxnOp[], needsValues = true): StepResult[] | null {
+    const [state, part] = [this.#state, this.#part];
     const results: StepResult[] = [];
     let bytes = 0;
+    this.#changes = [];
     for (const op of ops) {
-      const key = open(op.key);
       const result =
-        op.kind === 'get'
-          ? getResult(key.read(), clockMs)
-          : (WRITES[op.kind].refuseReadOnly(state, key, op, part.mirroredPrefix) ??
-            // The shard that voted the copies has checked its logs. See `changesLog`.
-            (key instanceof KeyHandle ? WRITES[op.kind].refuseLogChange(state, key, op, part.mirroredPrefix) : null) ??
-            applyWrite(dryRun(key), op, protectsLocks(state)));
+        op.kind === 'get' ? getResult(this.#keyOf(op).read(), this.#clockMs, needsValues) : this.#stage(op);
       // A refusal fails the branch, and each further append might read a large record.
       if (op.kind === 'append' && isRefusal(result))
         return results.concat(Array(ops.length - results.length).fill(result));
@@ -165,21 +208,35 @@ export function evaluate(state: StoreState, part: TxnPart, clockMs: number, copi
       results.push(result);
     }
     return appendsOf(part).length === 0 ? results : refuseOverwritten(ops, results);
-  };
-  // A large value is read from the engine each time, and 2,000 comparisons may all name the same one.
-  const revisions = new Map<string, number | null>();
-  const revisionOf = (key: Uint8Array): number | null => {
-    const name = lockName(key);
-    if (!revisions.has(name)) revisions.set(name, open(key).revision);
-    return revisions.get(name) ?? null;
-  };
-  const matches = (compare: Compare): boolean => {
-    if ('exists' in compare) return (revisionOf(compare.key) !== null) === compare.exists;
-    if ('revision' in compare) return (revisionOf(compare.key) ?? 0) === compare.revision;
-    return open(compare.key).read()?.value.equals(compare.value) === true;
-  };
-  const holds = part.compare.every(matches);
-  return { holds, success: holds ? run(part.success) : null, failure: run(part.failure), revision: state.revision };
+  }
+
+  #stage(op: WriteCommand): StepResult {
+    const [state, { mirroredPrefix }, key] = [this.#state, this.#part, this.#keyOf(op)];
+    const changes = this.#openedBytes > MAX_OPEN_BYTES ? [] : this.#changes;
+    return (
+      WRITES[op.kind].refuseReadOnly(state, key, op, mirroredPrefix) ??
+      // The shard that voted the copies has checked its logs. See `changesLog`.
+      (key instanceof KeyHandle ? WRITES[op.kind].refuseLogChange(state, key, op, mirroredPrefix) : null) ??
+      applyWrite(new StagedKey(key, changes), op, protectsLocks(state))
+    );
+  }
+
+  /** Stores the changes of the branch that ran last. */
+  store(branch: Branch): void {
+    // A second write to a key must see the first, as it does on a shard that finishes a prepared part.
+    const names = writtenNames(branch.ops);
+    if (this.#openedBytes > MAX_OPEN_BYTES || (names.length > 1 && new Set(names).size < names.length))
+      write(this.#state, branch, this.#clockMs, this.#copies);
+    else for (const change of this.#changes) change(branch.revision);
+  }
+}
+
+/** Computes the results of both branches without changing anything, since other shards' comparisons decide between them. */
+export function evaluate(state: StoreState, part: TxnPart, clockMs: number): Evaluation {
+  const execution = new Execution(state, part, clockMs);
+  const holds = execution.holds();
+  const success = holds ? execution.run(part.success) : null;
+  return { holds, success, failure: execution.run(part.failure), revision: state.revision };
 }
 
 /** True if a write of either branch would be refused because of a log. All keys of the part must be served. */
@@ -188,8 +245,7 @@ export function changesLog(state: StoreState, { success, failure, mirroredPrefix
   const isRefused = (op: TxnOp): boolean =>
     op.kind !== 'get' &&
     hashTagEnd(op.key) >= 0 &&
-    WRITES[op.kind].refuseLogChange(state, new KeyHandle(state, slotOfKey(op.key), op.key), op, mirroredPrefix) !==
-      null;
+    WRITES[op.kind].refuseLogChange(state, openKey(state, lockKeyOf(op)), op, mirroredPrefix) !== null;
   return success.some(isRefused) || failure.some(isRefused);
 }
 
@@ -203,35 +259,19 @@ function refuseOverwritten(ops: readonly TxnOp[], results: readonly StepResult[]
   );
 }
 
-/** Applies the writes of the chosen branch. */
-export function write(state: StoreState, { ops, revision }: Branch, clockMs: number): void {
+/** Applies the writes of a branch that has been chosen. See `Execution` for `copies`. */
+export function write(state: StoreState, { ops, revision }: Branch, clockMs: number, copies?: DetachedRecords): void {
   for (const op of ops) {
-    if (op.kind !== 'get') applyWrite(new KeyHandle(state, slotOfKey(op.key), op.key, clockMs, revision), op);
+    if (op.kind === 'get') continue;
+    const copy = copies && new DetachedKey(copies, op.key, clockMs, revision);
+    applyWrite(copy ?? openKey(state, lockKeyOf(op), clockMs, revision), op);
   }
 }
 
-export function getResult(record: KvRecord | null, clockMs: number): StepResult {
+export function getResult(record: KvRecord | null, clockMs: number, needsValue = true): StepResult {
   if (record === null) return { kind: 'missing' };
   const { value, expiresMs, stamp: _, ...fields } = record;
   const expiresInMs = expiresMs === 0 ? null : expiresMs - clockMs;
+  if (!needsValue) return { kind: 'found', base64: '', ...fields, omittedBytes: value.length, expiresInMs };
   return { kind: 'found', base64: value.toString('base64'), ...fields, expiresInMs };
-}
-
-/** Lets one write compute its result without storing anything. Its revision is 0 until `conclude` sets it. */
-function dryRun(key: KeyAccess): KeyAccess {
-  const access = {
-    revision: key.revision,
-    version: key.version,
-    read: () => key.read(),
-    lease: key.lease,
-    clockMs: key.clockMs,
-    open: (other: Uint8Array) => dryRun(key.open(other)),
-    delete: () => (key.revision === null ? null : 0),
-    put() {
-      access.version++;
-      return 0;
-    },
-    putStamped: (): number => access.put(),
-  };
-  return access;
 }

@@ -9,18 +9,17 @@
  *   txn_forget  := list(id)
  */
 
-import { DecodeError } from '../../../../raft/byte-reader.ts';
 import type { GroupId } from '../../../../raft/index.ts';
 import { defineCommand } from '../commands/definition.ts';
 import { readList, writeList } from '../format/command-fields.ts';
-import { readDecision, readHome, readId, writeDecision, writeId } from '../format/txn-codec.ts';
+import { readDecision, readHome, readId, readResult, writeDecision, writeId } from '../format/txn-codec.ts';
 import { isEmpty, keysOf } from '../format/txn-keys.ts';
 import type { Committed, Decision, TxnId, TxnPart, Vote } from '../format/txn-types.ts';
 import type { StoreState } from '../state/store-state.ts';
 import { admittedRows, type NotAdmitted, partLoading, remember } from './execute.ts';
-import { NO_SHIFT } from './members.ts';
-import { decodePart, readPart, writePart } from './part-codec.ts';
-import { commitPart, prepare } from './participant-commands.ts';
+import { membersOf } from './members.ts';
+import { readPart, writePart } from './part-codec.ts';
+import { commitPart, type Done, prepare } from './participant-commands.ts';
 
 interface BeginCommand {
   readonly kind: 'txn_begin';
@@ -86,7 +85,7 @@ export const txnDecide = defineCommand<DecideCommand, Resolved>({
   }),
   reads(state, { id }) {
     const prepared = state.txns.prepared(id);
-    return prepared === undefined ? [] : admittedRows(state, decodePart(prepared.part), prepared.keys);
+    return prepared === undefined ? [] : admittedRows(state, membersOf(prepared).parts[0]!, prepared.keys);
   },
   apply(state, { id, decision, result }) {
     const { txns, rows } = state;
@@ -94,9 +93,9 @@ export const txnDecide = defineCommand<DecideCommand, Resolved>({
     // If a new leader has aborted the attempt, participants may have released their locks. If `reassign` has dropped
     // the home's part, it cannot be written. Either way a commit would be partial, so report or cause an abort instead.
     if (txns.record(id)?.decision !== null || prepared === undefined) return resolve(state, id);
-    const part = decodePart(prepared.part);
+    const part = membersOf(prepared).parts[0]!;
     const anchor = keysOf(part)[0]!;
-    commitPart(state, prepared, { parts: [part], shift: NO_SHIFT }, decision);
+    commitPart(state, prepared, decision);
     if (result !== null) remember(state, part, anchor, result);
     txns.unlock(rows, prepared);
     const record = txns.putRecord(rows, { id, decision, anchorSlot: anchor.slot });
@@ -115,10 +114,7 @@ export const txnResolve = defineCommand<{ readonly kind: 'txn_resolve'; readonly
 });
 
 /** Deletes the decisions that every participant has applied. */
-export const txnForget = defineCommand<
-  { readonly kind: 'txn_forget'; readonly ids: readonly TxnId[] },
-  { readonly kind: 'ok' }
->({
+export const txnForget = defineCommand<{ readonly kind: 'txn_forget'; readonly ids: readonly TxnId[] }, Done>({
   kind: 'txn_forget',
   tag: 31,
   results: ['ok'],
@@ -137,13 +133,4 @@ function resolve({ txns, rows }: StoreState, id: TxnId): Resolved {
   if (prepared !== undefined) txns.unlock(rows, prepared);
   if (decision === null) txns.deleteRecord(rows, id);
   return { kind: 'resolved', decision: decision ?? null, wasPending: decision === null };
-}
-
-/** Throws `DecodeError`. */
-export function readResult(json: Buffer): Committed {
-  try {
-    return { ...JSON.parse(json.toString()), kind: 'committed' };
-  } catch {
-    throw new DecodeError('has an invalid result');
-  }
 }

@@ -1,30 +1,38 @@
 /**
  * The `txn_lock` command: prepares a shared commit on a shard other than its home. It admits or declines each member by
- * itself, locks the keys of those admitted, and votes with the records of these keys. It cannot evaluate the members,
- * because each depends on the branches that the earlier ones take. See docs/design/transactions.md.
+ * itself, and locks the keys of those admitted. A member that has its keys to itself is evaluated here. One that shares
+ * a key depends on the branches that earlier members take, so the vote has the records of its keys instead, and the home
+ * evaluates it. See docs/design/transactions.md.
  *
  *   body := traits:u8 id max_value_bytes:u32 members
  */
-import { LEVEL_3 } from '../../../../shardctrl/index.ts';
+import { LEVEL_3, LEVEL_6 } from '../../../../shardctrl/index.ts';
 import type { KvRecord } from '../../../api/data/keys.ts';
 import { lockHolderOf, lockValue } from '../../../api/data/leases.ts';
 import { ByteWriter } from '../../../api/format/byte-writer.ts';
 import { decodeCheckedRecord, expiresOf, leaseOf, revisionOf, versionOf } from '../../../api/format/record-codec.ts';
 import { defineCommand } from '../commands/definition.ts';
-import { KeyHandle } from '../commands/key-handle.ts';
 import { protectsLocks } from '../commands/write.ts';
-import { recordKey } from '../format/key-layout.ts';
 import { readId, writeId } from '../format/txn-codec.ts';
-import { distinctKeys, keysOfMembers, type LockKey, readNames } from '../format/txn-keys.ts';
-import type { Declined, SharedVote, TxnId, Verdict, VotedRecord } from '../format/txn-types.ts';
+import {
+  distinctKeys,
+  keysOf,
+  keysOfMember,
+  keysOfMembers,
+  type LockKey,
+  readKeysOf,
+  rowKeyOf,
+} from '../format/txn-keys.ts';
+import type { Declined, MemberVote, SharedVote, TxnId, Verdict, VotedRecord } from '../format/txn-types.ts';
 import { readRecord } from '../state/record-table.ts';
 import type { StoreState } from '../state/store-state.ts';
 import type { Prepared } from '../state/txn-table.ts';
-import { resultBytes } from './conclude.ts';
-import { changesLog, obstacle } from './execute.ts';
+import { resultsBytes } from './conclude.ts';
+import { changesLog, evaluate, obstacle, openKey } from './execute.ts';
 import { DEFERRED, memberLoading, storedBytes, storedBytesCheck, TOO_LARGE } from './member-loading.ts';
-import { membersOf } from './members.ts';
+import { membersOf, shiftPart } from './members.ts';
 import { type Members, readMembers, traitsOfAll, writeMembers } from './part-codec.ts';
+import { lock } from './participant-commands.ts';
 import { refute } from './refute.ts';
 
 interface LockCommand extends Members {
@@ -38,8 +46,8 @@ interface Verdicts {
   readonly kind: 'verdicts';
   /** By member. */
   readonly verdicts: readonly Verdict[];
-  /** Absent if the leader declined all members without a log entry. */
-  readonly vote?: SharedVote;
+  /** Absent if the leader declined all members without a log entry, and on a replica that does not respond. */
+  readonly vote?: SharedVote | undefined;
 }
 
 /** If fewer members of a size fit into one vote, solo commits in parallel are faster than shared commits in turn. */
@@ -63,25 +71,20 @@ export const txnLock = defineCommand<LockCommand, Verdicts>({
     return prepared === undefined ? parts : membersOf(prepared).parts;
   }),
   apply(state, command, index) {
-    const { id, shift } = command;
-    const prepared = state.txns.prepared(id);
+    const { id, shift, maxValueBytes } = command;
+    let prepared = state.txns.prepared(id);
     // A repeat must describe what the first entry has locked, even if more members could be admitted by now.
-    if (prepared !== undefined) {
-      const members = membersOf(prepared);
-      const verdicts = members.parts.map((part) => (part === null ? DEFERRED : ADMITTED));
-      return { kind: 'verdicts', verdicts, vote: voteOf(state, prepared, members) };
+    const verdicts = prepared
+      ? membersOf(prepared).parts.map((part) => (part ? ADMITTED : DEFERRED))
+      : judge(state, command);
+    if (prepared === undefined) {
+      const members = { shift, parts: command.parts.map((part, i) => (verdicts[i] === ADMITTED ? part : null)) };
+      const keys = keysOfMembers(members.parts);
+      for (const key of keys) openKey(state, key).removeIfExpired();
+      prepared = { id, index, clockMs: state.clockMs, keys, part: writeMembers(new ByteWriter(), members).done() };
+      lock(state, prepared, members);
     }
-    const verdicts = judge(state, command);
-    const members = { shift, parts: command.parts.map((part, i) => (verdicts[i] === ADMITTED ? part : null)) };
-    const keys = distinctKeys(keysOfMembers(command.parts).flatMap((own, i) => (verdicts[i] === ADMITTED ? own : [])));
-    const locks = { index, clockMs: state.clockMs, keys };
-    for (const { slot, key } of keys) {
-      new KeyHandle(state, slot, key).removeIfExpired();
-      state.recent.addKey('locked', key);
-    }
-    if (keys.length > 0)
-      state.txns.lock(state.rows, { id, ...locks, part: writeMembers(new ByteWriter(), members).done() });
-    return { kind: 'verdicts', verdicts, vote: voteOf(state, locks, members) };
+    return { kind: 'verdicts', verdicts, vote: state.isAwaited ? voteOf(state, prepared, maxValueBytes) : undefined };
   },
 });
 
@@ -97,14 +100,12 @@ function judge(state: StoreState, { parts, maxValueBytes }: LockCommand): Verdic
   return parts.map((part, i) => {
     if (part === null || unloaded[i]) return unloaded[i] ?? DEFERRED;
     const vote = part.hasWholeFailure ? refute(state, part) : null;
-    if (vote !== null)
-      return charge(vote.failure?.reduce((sum, step) => sum + resultBytes(step), 0) ?? 0) ?? { kind: 'refuted', vote };
-    const keys = keysOfMembers(parts)[i]!;
-    const read = readNames(part);
-    const added = keys.filter(({ name }) => !counted.has(name) && read.includes(name));
+    if (vote !== null) return charge(resultsBytes(vote.failure)) ?? { kind: 'refuted', vote };
+    const keys = keysOf(part);
+    const added = distinctKeys(readKeysOf(part)).filter(({ name }) => !counted.has(name));
     // A vote does not show the home that a key belongs to a log. In a solo commit, this shard refuses the write itself.
     const blocked = obstacle(state, keys) ?? (changesLog(state, part) ? TOO_LARGE : null);
-    const declined = blocked ?? charge(added.reduce((sum, { key }) => sum + storedBytes(state, key), 0));
+    const declined = blocked ?? charge(added.reduce((sum, key) => sum + storedBytes(state, key), 0));
     if (declined === null) for (const { name } of added) counted.add(name);
     return declined ?? ADMITTED;
   });
@@ -121,32 +122,35 @@ function unreadFields(state: StoreState, key: Buffer, row: Buffer): Partial<KvRe
   return isLock ? { value: Buffer.from(lockValue(lease, '')) } : {};
 }
 
-function voteOf(
-  state: StoreState,
-  { index, clockMs, keys }: Pick<Prepared, 'index' | 'clockMs' | 'keys'>,
-  { parts, shift }: Members,
-): SharedVote {
-  const read = new Set(parts.flatMap((part) => (part === null ? [] : readNames(part))));
-  const recordOf = ({ key, name }: LockKey): VotedRecord => {
-    const row = readRecord(state, key, recordKey(key));
+function voteOf(state: StoreState, prepared: Prepared, maxValueBytes: number): SharedVote {
+  const { index, clockMs, keys } = prepared;
+  const { parts, shift } = membersOf(prepared);
+  const users = new Map<string, number>();
+  for (const part of parts) for (const { name } of keysOfMember(part)) users.set(name, (users.get(name) ?? 0) + 1);
+  // A home below level 6 takes only records. A record is also smaller than the results of many gets of it.
+  let spareBytes = state.level >= LEVEL_6 ? maxValueBytes : -1;
+  const evaluations = parts.map((part): MemberVote | null => {
+    if (part === null || spareBytes < 0 || keysOf(part).some(({ name }) => users.get(name)! > 1)) return null;
+    const { holds, success, failure, revision } = evaluate(state, shiftPart(part, shift), clockMs);
+    const isTooLarge = failure === null || (holds && success === null);
+    spareBytes -= isTooLarge ? Infinity : resultsBytes(success) + resultsBytes(failure);
+    if (spareBytes < 0) return null;
+    for (const { name } of keysOf(part)) users.delete(name);
+    return { holds, success, failure, revision, slots: keysOf(part).map(({ slot }) => slot) };
+  });
+  const read = new Set(
+    parts.flatMap((part, i) => (part && !evaluations[i] ? readKeysOf(part) : [])).map(({ name }) => name),
+  );
+  const recordOf = (locked: LockKey): VotedRecord => {
+    const { key, name } = locked;
+    const row = readRecord(state, key, rowKeyOf(locked));
     if (row === undefined) return [name];
     const { contentType = '', value } = read.has(name) ? decodeCheckedRecord(key, row) : unreadFields(state, key, row);
-    return [
-      name,
-      revisionOf(row),
-      versionOf(row),
-      expiresOf(row),
-      leaseOf(row) ?? '',
-      contentType,
-      value?.toString('base64') ?? '',
-    ];
+    const base64 = value?.toString('base64') ?? '';
+    return [name, revisionOf(row), versionOf(row), expiresOf(row), leaseOf(row) ?? '', contentType, base64];
   };
-  return {
-    index,
-    clockMs,
-    shift,
-    revision: state.revision,
-    handoff: [...state.handoffs.vector],
-    records: keys.map(recordOf),
-  };
+  const records = keys.filter(({ name }) => users.has(name)).map(recordOf);
+  const json = records.length < keys.length ? Buffer.from(JSON.stringify(evaluations)) : undefined;
+  const handoff = [...state.handoffs.vector];
+  return { index, clockMs, shift, revision: state.revision, handoff, records, evaluations: json };
 }

@@ -2,8 +2,7 @@
 import type { RowPins } from '../../../../raft/index.ts';
 import { MAX_TXN_RESULT_BYTES } from '../../../api/limits/cluster-limits.ts';
 import { idempotencyRows } from '../commands/idempotency.ts';
-import { recordKey } from '../format/key-layout.ts';
-import { keysOfMembers } from '../format/txn-keys.ts';
+import { keysOf, keysOfMember, type LockKey, rowKeyOf } from '../format/txn-keys.ts';
 import type { Declined, MemberParts } from '../format/txn-types.ts';
 import { loadInSteps, nextStep, stepsUpTo } from '../state/row-queries.ts';
 import type { StoreState } from '../state/store-state.ts';
@@ -24,11 +23,10 @@ const storedBytesMax = (state: StoreState, parts: MemberParts): number =>
 function rowsOf(state: StoreState, parts: MemberParts) {
   const idempotency: Buffer[] = [];
   const records: Buffer[] = [];
-  const keys = keysOfMembers(parts);
-  for (const [i, part] of parts.entries())
-    if (part?.idempotency) idempotencyRows(state, keys[i]![0]!.key, part.idempotency.key, idempotency);
-  for (const own of keys)
-    for (const { key, slot } of own) if (state.slots.control.serves(slot)) records.push(recordKey(key));
+  for (const part of parts) {
+    if (part?.idempotency) idempotencyRows(state, keysOf(part)[0]!.key, part.idempotency.key, idempotency);
+    for (const key of keysOfMember(part)) if (state.slots.control.serves(key.slot)) records.push(rowKeyOf(key));
+  }
   return { idempotency, records, isLarge: returnsValues(parts) ? state.mayBeLarge : undefined };
 }
 
@@ -38,32 +36,32 @@ export const memberLoading = <Command extends object>(
 ) => ({
   reads(state: StoreState, command: Command) {
     const { idempotency, records, isLarge } = rowsOf(state, partsOf(state, command));
-    return nextStep([...idempotency, ...records], 0, isLarge);
+    return nextStep(idempotency.concat(records), 0, isLarge);
   },
-  load: (state: StoreState, command: Command, pins: RowPins) =>
-    loadInSteps(pins, function* () {
-      const parts = partsOf(state, command);
-      const { idempotency, records, isLarge } = rowsOf(state, parts);
+  load(state: StoreState, command: Command, pins: RowPins) {
+    const parts = partsOf(state, command);
+    const { idempotency, records, isLarge } = rowsOf(state, parts);
+    if (state.rows.loader!.pin(idempotency.concat(records))) return null;
+    return loadInSteps(pins, function* () {
       yield* stepsUpTo(idempotency, MAX_STORED_BYTES, pins);
       yield* stepsUpTo(records, storedBytesMax(state, parts), pins, isLarge);
-    }),
+    });
+  },
 });
 
 /** Returns null for each member whose records are loaded. The first member is never deferred, which ensures progress. */
 export function storedBytesCheck(state: StoreState, parts: MemberParts): (Declined | null)[] {
   const maxBytes = storedBytesMax(state, parts);
   let bytes = 0;
-  return keysOfMembers(parts).map((keys) => {
+  return parts.map((part) => {
     const isFirst = bytes === 0;
     // The rows of slots that are not served differ between replicas, so they must not count.
-    for (const { key, slot } of keys)
-      if (bytes <= maxBytes && state.slots.control.serves(slot)) bytes += storedBytes(state, key);
+    for (const key of keysOfMember(part))
+      if (bytes <= maxBytes && state.slots.control.serves(key.slot)) bytes += storedBytes(state, key);
     if (bytes <= maxBytes) return null;
     return isFirst ? TOO_LARGE : DEFERRED;
   });
 }
 
-export function storedBytes({ rows }: StoreState, key: Buffer): number {
-  const rowKey = recordKey(key);
-  return (rows.loader?.borrow(rowKey) ?? rows.get(rowKey))?.length ?? 0;
-}
+export const storedBytes = ({ rows }: StoreState, key: LockKey): number =>
+  (rows.loader?.borrow(rowKeyOf(key)) ?? rows.get(rowKeyOf(key)))?.length ?? 0;

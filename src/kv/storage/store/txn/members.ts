@@ -1,6 +1,8 @@
 /** Treats the two kinds of commit alike: a solo commit is a list of one member. */
+
 import { ByteReader } from '../../../../raft/byte-reader.ts';
 import type { TxnOp } from '../../../api/data/keys.ts';
+import { attachment, memoize } from '../../../api/memoize.ts';
 import type { Decision, TimeShift, TxnPart } from '../format/txn-types.ts';
 import type { Prepared } from '../state/txn-table.ts';
 import { decodePart, type Members, readMembers } from './part-codec.ts';
@@ -24,17 +26,25 @@ export function shiftPart(part: TxnPart, shift: TimeShift): TxnPart {
   return { ...part, success: part.success.map(convert), failure: part.failure.map(convert) };
 }
 
-export const membersOf = ({ id, part }: Prepared): Members =>
-  id.serial === undefined ? { parts: [decodePart(part)], shift: NO_SHIFT } : readMembers(new ByteReader(part));
+/** Set by the command that takes the locks, so that only a replica that has restarted since decodes the parts again. */
+export const lockedMembers = attachment<Prepared, Members>();
+
+export const membersOf: (prepared: Prepared) => Members = memoize(
+  ({ id, part }) =>
+    id.serial === undefined ? { parts: [decodePart(part)], shift: NO_SHIFT } : readMembers(new ByteReader(part)),
+  lockedMembers,
+);
 
 /** Returns the branches that a decision has chosen, in the order in which they take effect. */
 export function branchesOf(
   { parts, shift }: Members,
   { succeeded, revision }: Pick<Decision, 'succeeded' | 'revision'>,
 ): Branch[] {
-  return (typeof succeeded === 'boolean' ? [succeeded] : succeeded).flatMap((branch, member) => {
-    const part = parts[member];
-    if (!part || branch === null) return [];
-    return { ops: shiftPart(part, shift)[branch ? 'success' : 'failure'], revision: revision + member };
-  });
+  const branches: Branch[] = [];
+  for (const [member, branch] of (typeof succeeded === 'boolean' ? [succeeded] : succeeded).entries()) {
+    const part = branch !== null && parts[member];
+    if (part)
+      branches.push({ ops: shiftPart(part, shift)[branch ? 'success' : 'failure'], revision: revision + member });
+  }
+  return branches;
 }

@@ -8,7 +8,6 @@
  *   compare := key (0 exists:u8 | 1 revision:f64 | 2 length:u32 value)
  *   op      := 0 key | tag:u8 length:u32 command    -- a get, or a write encoded as on its own, with a zeroed header
  *   members := shift list(0 | 1 part)
- *   shift   := unix_offset_ms:f64 ttl_margin_ms:f64    -- the offset may be negative
  */
 
 import { ByteReader, DecodeError } from '../../../../raft/byte-reader.ts';
@@ -16,6 +15,7 @@ import type { Compare, TxnOp } from '../../../api/data/keys.ts';
 import { ByteWriter } from '../../../api/format/byte-writer.ts';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.ts';
 import { readRangeCompare, writeRangeCompare } from '../../../api/format/range-codec.ts';
+import { attachment } from '../../../api/memoize.ts';
 import { WRITES, WRITES_BY_TAG } from '../commands/apply-write.ts';
 import {
   COMMAND_HEAD_BYTES,
@@ -26,16 +26,22 @@ import {
   writeIdempotencyKey,
   writeList,
 } from '../format/command-fields.ts';
+import { readShift, writeShift } from '../format/txn-codec.ts';
 import { isEmpty } from '../format/txn-keys.ts';
 import type { MemberParts, TimeShift, TxnPart } from '../format/txn-types.ts';
 
 const GET_TAG = 0;
+
+/** The bytes that a part or a write was decoded from. They are copied wherever it is forwarded or stored. */
+const received = attachment<TxnPart | TxnOp, Buffer>();
 
 export const encodePart = (part: TxnPart): Buffer => writePart(new ByteWriter(), part).done();
 
 export const decodePart = (bytes: Buffer): TxnPart => readPart(new ByteReader(bytes));
 
 export function writePart(writer: ByteWriter, part: TxnPart): ByteWriter {
+  const bytes = received.get(part);
+  if (bytes !== undefined) return writer.raw(bytes);
   const { idempotency, ranges, hasWholeFailure } = part;
   writer
     .u8(traitsOf(part) | (hasWholeFailure ? Trait.HasWholeFailure : 0) | (ranges ? Trait.HasRanges : 0))
@@ -49,21 +55,24 @@ export function writePart(writer: ByteWriter, part: TxnPart): ByteWriter {
 }
 
 export function readPart(reader: ByteReader): TxnPart {
+  const { offset } = reader;
   const traits = reader.u8('traits');
-  const hasIdempotencyKey = (traits & Trait.HasIdempotencyKey) !== 0;
-  return {
+  const part: { -readonly [Field in keyof TxnPart]: TxnPart[Field] } = {
     startedMs: reader.count('start time'),
-    idempotency: hasIdempotencyKey
-      ? { key: readIdempotencyKey(reader), fingerprint: reader.raw(FINGERPRINT_BYTES, 'fingerprint') }
-      : null,
+    idempotency:
+      traits & Trait.HasIdempotencyKey
+        ? { key: readIdempotencyKey(reader), fingerprint: reader.raw(FINGERPRINT_BYTES, 'fingerprint') }
+        : null,
     compare: readList(reader, () => readCompare(reader)),
     success: readList(reader, () => readOp(reader)),
     failure: readList(reader, () => readOp(reader)),
-    ...((traits & Trait.HasRanges) !== 0 && { ranges: readList(reader, () => readRangeCompare(reader)) }),
-    ...((traits & Trait.IsOfMirror) !== 0 && { mirroredPrefix: reader.bytes16('prefix') }),
-    ...((traits & Trait.LimitsStoredBytes) !== 0 && { limitsStoredBytes: true }),
-    ...((traits & Trait.HasWholeFailure) !== 0 && { hasWholeFailure: true }),
   };
+  if (traits & Trait.HasRanges) part.ranges = readList(reader, () => readRangeCompare(reader));
+  if (traits & Trait.IsOfMirror) part.mirroredPrefix = reader.bytes16('prefix');
+  if (traits & Trait.LimitsStoredBytes) part.limitsStoredBytes = true;
+  if (traits & Trait.HasWholeFailure) part.hasWholeFailure = true;
+  received.set(part, reader.since(offset));
+  return part;
 }
 
 export function readNonEmptyPart(reader: ByteReader): TxnPart {
@@ -88,26 +97,18 @@ export const readMembers = (reader: ByteReader): Members => ({
   parts: readList(reader, () => (reader.u8('member') === 0 ? null : readNonEmptyPart(reader))),
 });
 
-export const writeShift = (writer: ByteWriter, { unixOffsetMs, ttlMarginMs }: TimeShift): ByteWriter =>
-  writer.f64(unixOffsetMs).f64(ttlMarginMs);
-
-export function readShift(reader: ByteReader): TimeShift {
-  const unixOffsetMs = reader.raw(8, 'clock offset').readDoubleLE();
-  if (!Number.isSafeInteger(unixOffsetMs)) throw new DecodeError('has an invalid clock offset');
-  return { unixOffsetMs, ttlMarginMs: reader.count('TTL margin') };
-}
-
 /** Lets the leader check disk space and its clock before proposing, without decoding the operations. */
 export function traitsOf({ success, failure, idempotency, limitsStoredBytes, mirroredPrefix }: TxnPart): number {
   let traits = (idempotency === null ? 0 : Trait.HasIdempotencyKey) | (limitsStoredBytes ? Trait.LimitsStoredBytes : 0);
   if (mirroredPrefix !== undefined) traits |= Trait.IsOfMirror;
-  for (const op of [...success, ...failure]) {
-    if (op.kind !== 'get' && WRITES[op.kind].addsData) traits |= Trait.AddsData;
-    if ('ttlMs' in op && op.ttlMs > 0) traits |= Trait.HasTtl;
-    if ('expiresAtMs' in op) traits |= Trait.HasTtl | Trait.HasExpiryTime;
-  }
-  return traits;
+  return failure.reduce(addTraits, success.reduce(addTraits, traits));
 }
+
+const addTraits = (traits: number, op: TxnOp): number =>
+  traits |
+  (op.kind !== 'get' && WRITES[op.kind].addsData ? Trait.AddsData : 0) |
+  ('ttlMs' in op && op.ttlMs > 0 ? Trait.HasTtl : 0) |
+  ('expiresAtMs' in op ? Trait.HasTtl | Trait.HasExpiryTime : 0);
 
 export const traitsOfAll = (parts: MemberParts): number =>
   parts.reduce((traits, part) => traits | (part === null ? 0 : traitsOf(part)), 0);
@@ -129,8 +130,9 @@ function readCompare(reader: ByteReader): Compare {
 }
 
 function writeOp(writer: ByteWriter, op: TxnOp): void {
-  if (op.kind === 'get') writer.u8(GET_TAG).bytes16(op.key);
-  else writer.u8(WRITES[op.kind].tag).bytes32(WRITES[op.kind].encode(op).fill(0, 0, COMMAND_HEAD_BYTES));
+  if (op.kind === 'get') return void writer.u8(GET_TAG).bytes16(op.key);
+  const { tag, encode } = WRITES[op.kind];
+  writer.u8(tag).bytes32(received.get(op) ?? encode(op).fill(0, 0, COMMAND_HEAD_BYTES));
 }
 
 function readOp(reader: ByteReader): TxnOp {
@@ -138,5 +140,8 @@ function readOp(reader: ByteReader): TxnOp {
   if (tag === GET_TAG) return { kind: 'get', key: readKey(reader) };
   const definition = WRITES_BY_TAG.get(tag);
   if (definition === undefined) throw new DecodeError(`has unknown operation ${tag}`);
-  return definition.decode(reader.bytes32('operation'));
+  const bytes = reader.bytes32('operation');
+  const op = definition.decode(bytes);
+  received.set(op, bytes);
+  return op;
 }

@@ -4,9 +4,11 @@
  * A shard applies nothing while it loads the rows of an entry, so an entry can only read a few rows of each range
  * (`loadedRangeVote`). Any other range is read beside the log (`readRangeVote`), under a range lock or by a snapshot read.
  */
+
 import type { EngineRange, EngineRow, ViewableRows } from '../../../../raft/index.ts';
 import { isLastPage } from '../../../../raft/sorted-rows.ts';
 import { ALL_SLOTS } from '../../../../shardctrl/index.ts';
+import { earlierExpiry } from '../../../api/data/expiry-time.ts';
 import type { KeyRange, RangeCompare } from '../../../api/data/keys.ts';
 import { keysToRead, TallyCounter } from '../../../api/data/range-tally.ts';
 import { RESERVED_START } from '../../../api/data/reserved-keys.ts';
@@ -29,6 +31,7 @@ import { invalid } from './conclude.ts';
 /** What one entry may load: of each range, the keys that it needs and some more, in case these have expired. */
 const ENTRY = { maxRanges: 8, maxKeys: 256, spareRows: 8, maxBytes: 64 * 1024 } as const;
 const READ = { limit: 256, maxBytes: 1024 * 1024 } as const;
+const TOO_MUCH_STORED = `the keys of the ranges hold more than ${MAX_TXN_STORED_BYTES} bytes on one shard`;
 const EVERY_SLOT = servedSlotsOf(ALL_SLOTS);
 
 const rowsOf = ({ start, end }: KeyRange): EngineRange => ({
@@ -53,7 +56,7 @@ export const rangesToLoad = (part: TxnPart): EngineRange[] =>
 
 class Tallier {
   readonly #view: View;
-  readonly #counters: TallyCounter[] = [];
+  readonly #counters = new Map<number, TallyCounter>();
   #expiresMs = 0;
   /** The size of the records that were counted. */
   bytes = 0;
@@ -64,22 +67,21 @@ class Tallier {
 
   /** Counts further rows of the range with this number. Returns true if it has enough keys for its comparison. */
   add(number: number, range: RangeCompare, rows: readonly EngineRow[]): boolean {
-    this.#counters[number] ??= new TallyCounter();
-    const counter = this.#counters[number];
+    const counter = this.#counters.getOrInsertComputed(number, () => new TallyCounter());
     for (const row of rows) {
       const key = keyOfRecord(row.key);
       if (!isVisible(this.#view, key, row.value)) continue;
       counter.add(key, revisionOf(row.value));
       this.bytes += row.value.length;
       const timeMs = expiresOf(row.value);
-      if (timeMs > this.#view.clockMs && (this.#expiresMs === 0 || timeMs < this.#expiresMs)) this.#expiresMs = timeMs;
+      if (timeMs > this.#view.clockMs) this.#expiresMs = earlierExpiry(this.#expiresMs, timeMs);
       if (counter.count === keysToRead(range)) return true;
     }
     return false;
   }
 
   get vote(): RangeVote {
-    const tallies = this.#counters.map(({ tally }) => tally);
+    const tallies = Array.from(this.#counters.values(), ({ tally }) => tally);
     return { tallies, slots: this.#view.served.ranges, expiresMs: this.#expiresMs };
   }
 }
@@ -110,13 +112,9 @@ export function readRangeVote(
   ranges: readonly RangeCompare[],
   isWanted: () => boolean,
 ): Promise<RangeVote | Invalid | null> {
-  const all = ranges.map(rowsOf);
-  const [gte] = all.map((range) => range.gte).sort(Buffer.compare);
-  const lt = all
-    .map((range) => range.lt)
-    .sort(Buffer.compare)
-    .at(-1);
-  return readNow(rows, tally(new Tallier(viewOf(state, served)), ranges, isWanted), { gte: gte!, lt: lt! });
+  const bounds = ranges.flatMap((range) => [rowsOf(range).gte, rowsOf(range).lt]).sort(Buffer.compare);
+  const covered = { gte: bounds[0]!, lt: bounds.at(-1)! };
+  return readNow(rows, tally(new Tallier(viewOf(state, served)), ranges, isWanted), covered);
 }
 
 function* tally(
@@ -127,11 +125,7 @@ function* tally(
   for (const [i, range] of ranges.entries()) {
     let read = { ...rowsOf(range), ...READ, limit: Math.min(READ.limit, keysToRead(range) + ENTRY.spareRows) };
     for (let rows = yield read; !tallier.add(i, range, rows) && !isLastPage(rows, read); rows = yield read) {
-      if (tallier.bytes > MAX_TXN_STORED_BYTES)
-        return invalid(
-          'value_too_large',
-          `the keys of the ranges hold more than ${MAX_TXN_STORED_BYTES} bytes on one shard`,
-        );
+      if (tallier.bytes > MAX_TXN_STORED_BYTES) return invalid('value_too_large', TOO_MUCH_STORED);
       if (!isWanted()) return null;
       read = { ...read, ...READ, gte: keyAfter(rows.at(-1)!.key) };
     }

@@ -3,7 +3,7 @@
  * Such a branch cannot be applied, so its other keys need not be loaded or locked. Otherwise a refusal would cost every
  * replica as much as reading all the values that the request names.
  */
-import { LEVEL_6, slotOfKey } from '../../../../shardctrl/index.ts';
+import { LEVEL_6 } from '../../../../shardctrl/index.ts';
 import { ANY_REVISION, type TxnOp } from '../../../api/data/keys.ts';
 import { isReserved } from '../../../api/data/reserved-keys.ts';
 import {
@@ -12,8 +12,7 @@ import {
   MAX_TXN_STORED_BYTES,
   txnRecordedBytesMax,
 } from '../../../api/limits/cluster-limits.ts';
-import { recordKey } from '../format/key-layout.ts';
-import { keysOf, type LockKey } from '../format/txn-keys.ts';
+import { keysOf, type LockKey, lockKeyOf, rowKeyOf } from '../format/txn-keys.ts';
 import type { TxnPart } from '../format/txn-types.ts';
 import { queryRecord } from '../state/record-table.ts';
 import { nextStep, type RowSteps, resultOf } from '../state/row-queries.ts';
@@ -45,9 +44,9 @@ export function* cutAtLimit(
 ): RowSteps<TxnPart> {
   function* cut(ops: readonly TxnOp[]): RowSteps<readonly TxnOp[]> {
     // The rows of slots that are not served differ between replicas, so they must not count.
-    const isServedGet = (op: TxnOp): boolean => isGet(op) && state.slots.control.serves(slotOfKey(op.key));
+    const isServedGet = (op: TxnOp): boolean => isGet(op) && state.slots.control.serves(lockKeyOf(op).slot);
     const gets = ops.filter((op, i) => !knownRevisions[i] && isServedGet(op));
-    const rows = gets.map(({ key }) => recordKey(key));
+    const rows = gets.map((get) => rowKeyOf(lockKeyOf(get)));
     const maxBytes = valueBytesMax(state, part);
     let [valueBytes, expiredBytes, loaded] = [0, 0, 0];
     for (const [i, get] of gets.entries()) {

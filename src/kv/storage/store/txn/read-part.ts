@@ -1,9 +1,9 @@
 /** Evaluates a shard's part of a read-only transaction on the applied state, without a log entry. */
 
+import { earlierExpiry } from '../../../api/data/expiry-time.ts';
 import { expiresOf } from '../../../api/format/record-codec.ts';
 import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.ts';
-import { recordKey } from '../format/key-layout.ts';
-import { keysOf, type LockKey } from '../format/txn-keys.ts';
+import { keysOf, type LockKey, rowKeyOf } from '../format/txn-keys.ts';
 import type { Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.ts';
 import { queryRecord, readRecord } from '../state/record-table.ts';
 import { loadInSteps, queryRows, type RowSteps, resultOf } from '../state/row-queries.ts';
@@ -28,8 +28,7 @@ export async function withRecords<T>(
   knownRevisions?: readonly number[],
 ): Promise<T> {
   const { loader } = state.rows;
-  const named = [...part.compare, ...part.success, ...part.failure];
-  if (loader === undefined || named.every(({ key }) => loader.isCached(recordKey(key)))) return query();
+  if (loader === undefined || keysOf(part).every((key) => loader.isCached(rowKeyOf(key)))) return query();
   const pins = loader.newPins();
   function* steps(): RowSteps {
     const needed = yield* cutAtLimit(state, part, state.clockMs, knownRevisions);
@@ -50,12 +49,12 @@ export function readPart(state: StoreState, part: TxnPart, keys: readonly LockKe
   const needed = resultOf(cutAtLimit(state, part, clockMs));
   let storedBytes = 0;
   let expiresMs = 0;
-  for (const { key } of needed === part ? keys : keysOf(needed)) {
-    const row = readRecord(state, key, recordKey(key));
+  for (const key of keysOf(needed)) {
+    const row = readRecord(state, key.key, rowKeyOf(key));
     storedBytes += row?.length ?? 0;
     if (part.limitsStoredBytes && storedBytes > MAX_TXN_STORED_BYTES) return TOO_MUCH_STORED;
     const timeMs = row === undefined ? 0 : expiresOf(row);
-    if (timeMs > clockMs && (expiresMs === 0 || timeMs < expiresMs)) expiresMs = timeMs;
+    if (timeMs > clockMs) expiresMs = earlierExpiry(expiresMs, timeMs);
   }
   return { kind: 'read', vote: evaluate(state, needed, clockMs), clockMs, expiresMs };
 }
@@ -75,7 +74,7 @@ export function readKeys(
     omittedBytes += record?.omittedBytes ?? 0;
     if (omittedBytes > MAX_TXN_STORED_BYTES && keys.length > MAX_NARROW_TXN_KEYS) return TOO_MUCH_STORED;
     const timeMs = record?.expiresMs ?? 0;
-    if (timeMs > clockMs && (expiresMs === 0 || timeMs < expiresMs)) expiresMs = timeMs;
+    if (timeMs > clockMs) expiresMs = earlierExpiry(expiresMs, timeMs);
     results.push(getResult(timeMs === 0 || timeMs > clockMs ? record : null, clockMs));
   }
   // The reader divides keys whose values exceed one response. It cannot divide a single value.

@@ -1,6 +1,8 @@
 /** Divides a transaction among the shards that own its keys. */
+
 import type { GroupId } from '../../../../raft/index.ts';
 import type { Compare, KeyRange, RangeCompare, TxnOp } from '../../../api/data/keys.ts';
+import { type LockKey, lockKeyOf } from '../format/txn-keys.ts';
 import type { TxnPart } from '../format/txn-types.ts';
 
 export interface ShardPart {
@@ -12,10 +14,11 @@ export const emptyPart = ({ startedMs, limitsStoredBytes = false, mirroredPrefix
   compare: [] as Compare[],
   success: [] as TxnOp[],
   failure: [] as TxnOp[],
-  idempotency: null,
+  ranges: undefined as RangeCompare[] | undefined,
+  idempotency: null as TxnPart['idempotency'],
   startedMs,
   limitsStoredBytes,
-  ...(mirroredPrefix !== undefined && { mirroredPrefix }),
+  mirroredPrefix,
 });
 
 /**
@@ -26,19 +29,22 @@ export const emptyPart = ({ startedMs, limitsStoredBytes = false, mirroredPrefix
 export function split(
   txn: TxnPart,
   home: GroupId,
-  ownerOf: (key: Uint8Array) => GroupId,
+  ownerOf: (key: LockKey) => GroupId,
   ownersOf?: (range: KeyRange) => Iterable<GroupId>,
 ): ShardPart[] {
-  const parts = new Map<GroupId, ReturnType<typeof emptyPart> & { ranges?: RangeCompare[] }>();
-  const partOf = (key: Uint8Array) => partOn(ownerOf(key));
-  const partOn = (shard: GroupId) => parts.getOrInsertComputed(shard, () => emptyPart(txn));
-  for (const compare of txn.compare) partOf(compare.key).compare.push(compare);
-  for (const range of txn.ranges ?? []) {
+  const parts: { shard: GroupId; part: ReturnType<typeof emptyPart> }[] = [];
+  const partOn = (shard: GroupId) => {
+    const at = parts.findLastIndex((each) => each.shard <= shard);
+    if (at >= 0 && parts[at]!.shard === shard) return parts[at]!.part;
+    const part = emptyPart(txn);
+    if (shard === home) part.idempotency = txn.idempotency;
+    parts.splice(at + 1, 0, { shard, part });
+    return part;
+  };
+  for (const test of txn.compare) partOn(ownerOf(lockKeyOf(test))).compare.push(test);
+  for (const range of txn.ranges ?? [])
     for (const part of [...ownersOf!(range)].map(partOn)) part.ranges = [...(part.ranges ?? []), range];
-  }
-  for (const op of txn.success) partOf(op.key).success.push(op);
-  for (const op of txn.failure) partOf(op.key).failure.push(op);
-  return [...parts]
-    .sort(([a], [b]) => a - b)
-    .map(([shard, part]) => ({ shard, part: shard === home ? { ...part, idempotency: txn.idempotency } : part }));
+  for (const op of txn.success) partOn(ownerOf(lockKeyOf(op))).success.push(op);
+  for (const op of txn.failure) partOn(ownerOf(lockKeyOf(op))).failure.push(op);
+  return parts;
 }

@@ -10,16 +10,16 @@ import { eachSlot, LEVEL_3 } from '../../../../shardctrl/index.ts';
 import type { KeyRange } from '../../../api/data/keys.ts';
 import { defineCommand } from '../commands/definition.ts';
 import { slotsOfRange } from '../format/lock-ranges.ts';
-import type { Declined, TxnPart } from '../format/txn-types.ts';
+import type { Declined, PartialEvaluation, TxnPart } from '../format/txn-types.ts';
 import type { Blocked } from '../format/types.ts';
 import type { StoreState } from '../state/store-state.ts';
-import { commitRevision, conclude } from './conclude.ts';
-import { admit, evaluate, type NotAdmitted, partLoading, remember, write } from './execute.ts';
+import { allHold, conclude } from './conclude.ts';
+import { Execution, type NotAdmitted, partLoading, remember } from './execute.ts';
 import { TOO_LARGE } from './member-loading.ts';
 import { readNonEmptyPart, writePart } from './part-codec.ts';
 import { loadedRangeVote, rangesToLoad } from './range-votes.ts';
 import { neededKeys, neededPart } from './read-limit.ts';
-import { recordingObstacle, refute } from './refute.ts';
+import { isRefuted, recordingObstacle } from './refute.ts';
 
 interface TxnCommand {
   readonly kind: 'txn';
@@ -40,22 +40,23 @@ export const txn = defineCommand<TxnCommand, NotAdmitted | Declined>({
   apply(state, { part, shard }) {
     const needed = neededPart(state, part);
     const keys = neededKeys(part, needed);
-    const notAdmitted = admit(state, needed, keys) ?? (part.ranges ? unservedRange(state, part.ranges) : null);
+    const execution = new Execution(state, needed);
+    const notAdmitted = execution.admit(keys) ?? (part.ranges ? unservedRange(state, part.ranges) : null);
     const mayRefute =
       notAdmitted?.kind === 'blocked' && state.level >= LEVEL_3 && recordingObstacle(state, part, keys[0]!) === null;
-    const refuted = mayRefute ? refute(state, needed) : null;
-    if (notAdmitted !== null && refuted === null) return notAdmitted;
-    let vote = refuted ?? evaluate(state, needed, state.clockMs);
-    if (vote.holds && part.ranges !== undefined) {
-      const ranges = loadedRangeVote(state, part);
-      if (ranges === null) return TOO_LARGE;
-      vote = { ...vote, ranges };
-    }
+    if (notAdmitted !== null && !(mayRefute && isRefuted(state, needed))) return notAdmitted;
+    const holds = notAdmitted === null && execution.holds();
+    const ranges = holds && part.ranges ? loadedRangeVote(state, part) : undefined;
+    if (ranges === null) return TOO_LARGE;
+    const vote: PartialEvaluation = { holds, ranges, success: null, failure: null, revision: state.revision };
     const parts = [{ shard, part, vote }];
-    const revision = commitRevision(parts);
-    const result = conclude(part, parts, [], revision, state.level);
+    const branch = allHold(part, parts) ? 'success' : 'failure';
+    const needsResults = state.isAwaited || part.idempotency !== null;
+    vote[branch] = execution.run(needed[branch], needsResults);
+    const revision = state.revision + 1;
+    const result = conclude(part, parts, [], revision, state.level, needsResults);
     if (result.kind !== 'committed') return result;
-    write(state, { ops: result.succeeded ? part.success : part.failure, revision }, state.clockMs);
+    execution.store({ ops: part[branch], revision });
     remember(state, part, keys[0]!, result);
     return result;
   },

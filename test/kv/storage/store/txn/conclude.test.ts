@@ -8,7 +8,7 @@ import { times } from '../support/few-slots.ts';
 import { exists, get, incr, when } from '../support/transactions.ts';
 
 const OWNERS: Record<string, number> = { a: 10, b: 2, c: 3 };
-const partsOf = (txn: TxnPart) => split(txn, 10, (key) => OWNERS[String(key)]!);
+const partsOf = (txn: TxnPart) => split(txn, 10, ({ name }) => OWNERS[name]!);
 const MISSING: StepResult = { kind: 'missing' };
 
 /** Concludes with one vote for each shard of the transaction, in ascending order of shard. */

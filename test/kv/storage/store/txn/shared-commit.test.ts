@@ -1,4 +1,5 @@
 /** `txn_lock` and `txn_commit` on a home and a participant. */
+
 import * as fc from 'fast-check';
 import { assert, beforeEach, expect, it } from 'vitest';
 import type { Compare, TxnOp } from '../../../../../src/kv/api/data/keys.ts';
@@ -7,8 +8,11 @@ import { decodeRecord } from '../../../../../src/kv/api/format/record-codec.ts';
 import { finishCommand } from '../../../../../src/kv/data/txn/finisher.ts';
 import { rowChange, unfinishedWrites } from '../../../../../src/kv/storage/store/backup/unfinished-writes.ts';
 import { recordKey } from '../../../../../src/kv/storage/store/format/key-layout.ts';
+import { evaluationsOf } from '../../../../../src/kv/storage/store/format/vote-codec.ts';
 import {
   decodeEvents,
+  decodeResult,
+  encodeResult,
   LOCKED,
   type MemberParts,
   NO_SHIFT,
@@ -16,7 +20,7 @@ import {
   type TxnPart,
 } from '../../../../../src/kv/storage/store/index.ts';
 import { shiftPart } from '../../../../../src/kv/storage/store/txn/members.ts';
-import { slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.ts';
+import { LEVEL_3, LEVEL_5, LEVEL_6, slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.ts';
 import { del, EVERYTHING, idempotencyOf, part, put } from '../support/commands.ts';
 import type { Machine } from '../support/machine.ts';
 import { get, recordOf, shardWith } from '../support/transactions.ts';
@@ -29,11 +33,11 @@ const COMMIT = { kind: 'txn_commit', traits: 0, id, term: 1, shift: NO_SHIFT, vo
 let home: Machine;
 let other: Machine;
 
-async function start(): Promise<void> {
-  [home, other] = [await shardWith(HOME_SLOTS), await shardWith(subtractSlots(EVERYTHING, HOME_SLOTS))];
+async function start(level = LEVEL_6): Promise<void> {
+  [home, other] = [await shardWith(HOME_SLOTS, level), await shardWith(subtractSlots(EVERYTHING, HOME_SLOTS), level)];
 }
 
-beforeEach(start);
+beforeEach(() => start(LEVEL_3));
 
 async function lock(parts: MemberParts, serial = 0, shift = NO_SHIFT) {
   const result = await other.run({ kind: 'txn_lock', id: { ...id, serial }, parts, shift, maxValueBytes: 10_000 });
@@ -78,11 +82,11 @@ const essence = (value: unknown): unknown =>
 /** Runs each list of transactions as a shared commit, and compares the outcome with that on a single shard. */
 async function expectSameAsOneByOne(commits: readonly TxnPart[][]): Promise<void> {
   const shift = { unixOffsetMs: -5, ttlMarginMs: 7 };
-  const single = await shardWith(EVERYTHING);
+  const single = await shardWith(EVERYTHING, home.machine.level);
   const reported: number[] = [];
   for (const [serial, parts] of commits.entries()) {
     const { vote } = await lock(
-      parts.map((txn) => split(txn, 1, (key) => (ANCHOR.equals(key) ? 1 : 2))[1]!.part),
+      parts.map((txn) => split(txn, 1, ({ key }) => (ANCHOR.equals(key) ? 1 : 2))[1]!.part),
       serial,
       shift,
     );
@@ -119,9 +123,60 @@ async function expectSameAsOneByOne(commits: readonly TxnPart[][]): Promise<void
   expect(revisions).toEqual([...new Set([...revisions, ...reported])].sort((x, y) => x - y));
 }
 
-it('has the results, records and events of its members run one by one', { tags: 'slow' }, async () => {
-  const commits = fc.array(fc.array(transaction, { minLength: 1 }), { maxLength: 3 });
-  await fc.assert(fc.property(commits, expectSameAsOneByOne), { numRuns: 150, plugins: [fc.beforeEach(start)] });
+it.for([LEVEL_3, LEVEL_6])(
+  'has the results, records and events of its members run one by one, at level %i',
+  { tags: 'slow' },
+  async (level) => {
+    const commits = fc.array(fc.array(transaction, { minLength: 1 }), { maxLength: 3 });
+    await fc.assert(fc.property(commits, expectSameAsOneByOne), {
+      numRuns: 150,
+      plugins: [fc.beforeEach(() => start(level))],
+    });
+  },
+);
+
+it('lets a shard evaluate every kind of operation of a member that has its keys to itself', async () => {
+  await start();
+  const ops = [...opsOn('b'), ...opsOn('b').toReversed()];
+  await expectSameAsOneByOne(ops.map((op) => [part([get('a'), op])]));
+});
+
+it('votes with records only for the members that share a key, and with evaluations only from level 6', async () => {
+  const parts = [part([put('b', 'v')]), null, part([get('c'), del('d')]), part([del('d')])];
+  const voted = async (level: number) => {
+    await start(level);
+    const { vote } = await lock(parts);
+    return [vote.records.map(([name]) => name), evaluationsOf(vote).map((each) => each?.success)];
+  };
+  expect(await voted(LEVEL_5)).toEqual([['b', 'c', 'd'], []]);
+  const stored = { kind: 'stored', created: true, revision: 0, version: 1 };
+  expect(await voted(LEVEL_6)).toEqual([
+    ['c', 'd'],
+    [[stored], undefined, undefined, undefined],
+  ]);
+});
+
+it('passes a vote with evaluations to a peer, and into the log of a home at level 6 only', async () => {
+  await start();
+  const result = await other.run({
+    kind: 'txn_lock',
+    id,
+    parts: [part([del('b')])],
+    shift: NO_SHIFT,
+    maxValueBytes: 100,
+  });
+  expect(decodeResult(encodeResult(result))).toEqual(result);
+  assert(result.kind === 'verdicts');
+  const commit = { ...COMMIT, parts: [part([del('a'), del('b')])], votes: [{ ...result.vote!, shard: 2 }] };
+  expect(await (await shardWith(HOME_SLOTS, LEVEL_5)).run(commit)).toMatchObject({ kind: 'malformed' });
+  expect(await home.run(commit)).toMatchObject({ results: [{ results: [{ shard: 's1' }, { shard: 's2' }] }] });
+});
+
+it('votes with a record instead of many copies of its value', async () => {
+  await start();
+  await other.run(put('b', 'v'.repeat(6_000)));
+  const { vote } = await lock([part([get('b'), get('b')])]);
+  expect([vote.records.length, vote.evaluations]).toEqual([1, undefined]);
 });
 
 it('evaluates every kind of operation on the copy of a record as its shard does', async () => {
