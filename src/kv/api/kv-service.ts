@@ -6,8 +6,10 @@ import type {
   KeyEstimate,
   KeyRange,
   KeyReservation,
+  KeyRevision,
   KvOutcome,
   KvRequest,
+  ListedDeletion,
   ListOutcome,
   ListRangeRequest,
   ReadKeysRequest,
@@ -69,6 +71,8 @@ export interface KvService {
   checkDeletable(ranges: readonly KeyRange[], timeoutMs: number): Promise<ApiError | null>;
   /** Deletes the first keys of a range, at most as many as fit in a batch. */
   deleteRange(range: DeleteRangeRequest, context: RequestContext): Promise<DeleteRangeOutcome>;
+  /** Deletes listed keys, at most as many as fit in a batch. No delayed attempt can delete a value written afterwards. */
+  deleteListed(items: readonly KeyRevision[], context: RequestContext): Promise<ListedDeletion>;
   list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome>;
   /** Resolves once the watch is established. The caller must close the stream. */
   watch(request: WatchRequest, context: RequestContext): Promise<Result<WatchStream>>;

@@ -132,6 +132,12 @@ export class WriteAudit {
     return this.#prefixes.some((prefix) => startsWith(key, prefix));
   }
 
+  /** True if a write to the key gets a record, now or once this node has the current map. */
+  mayRecord(key: Buffer): boolean {
+    const { maps, observedEpoch } = this.#options;
+    return this.#covers(key) || (this.#undecided !== null && observedEpoch() > maps.epoch);
+  }
+
   /** True if some entry of the log may be audited. A prefix can select the entries without the counter. */
   #mayCoverEntries(log: Buffer): boolean {
     const common = entryKey(log, 0n).subarray(0, log.length + 1);

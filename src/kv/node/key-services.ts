@@ -9,11 +9,12 @@ import { Proposer } from '../cluster/executor/proposer.ts';
 import { Broadcaster } from '../data/broadcast/broadcaster.ts';
 import { CursorTable } from '../data/broadcast/cursor-table.ts';
 import { peerQueries } from '../data/broadcast/peer-queries.ts';
+import { deleteListed } from '../data/delete/delete-listed.ts';
+import { type DeleteRangeOptions, deleteRange } from '../data/delete/delete-range.ts';
+import { checkDeletable } from '../data/delete/read-only-ranges.ts';
 import { Coordination } from '../data/lease/coordination.ts';
 import { isLeasedPut } from '../data/lease/leased-writes.ts';
-import { deleteRange } from '../data/list/delete-range.ts';
 import { ListService } from '../data/list/list-service.ts';
-import { checkDeletable } from '../data/list/read-only-ranges.ts';
 import { withAppendTime, withAppendTimes } from '../data/log/append-time.ts';
 import { deleteLog } from '../data/log/delete-log.ts';
 import { LogLists } from '../data/log/log-lists.ts';
@@ -128,7 +129,7 @@ export class KeyServices {
     });
     const { writes, service } = this.coordination;
     const time = { maps, clusterClock };
-    // Apart from the services of leases and locks, every write of a client passes through one of these two functions.
+    // Apart from the services of leases and locks, every audited write passes through one of these two functions.
     const execute = audit.wrapExecute<SharedBatch>((request, context, done, batch) =>
       isLeasedPut(request)
         ? writes.execute(request, context, done)
@@ -142,7 +143,20 @@ export class KeyServices {
     const list: KvService['list'] = (request, context) => timed(lists.list(request, context), hasResult);
     const batch: KvService['batch'] = (requests, context) =>
       runBatch({ clock, rpc, executor, router: { execute }, shardOf }, requests, context);
-    const logs = { clock, list, batch, waits: this.#logWaits };
+    const deletions: DeleteRangeOptions = {
+      clock,
+      list,
+      batch,
+      shardOf,
+      randomBytes,
+      propose: (key, command, context) => this.router.propose(key, command, context),
+      isAudited: (key) => audit.mayRecord(key),
+      requireLevel: (level, feature) => maps.requireLevel(level, feature),
+      reserve: (request, context) => reserve(this.snapshots.options, request, context),
+      checkDeletable: (ranges, timeoutMs) => checkDeletable(context, ranges, timeoutMs),
+    };
+    const deleteKeys: KvService['deleteListed'] = (items, context) => deleteListed(deletions, items, context);
+    const logs = { clock, list, deleteListed: deleteKeys, waits: this.#logWaits };
     this.kv = {
       maxReadBytes: setup.readBytes,
       leases: service,
@@ -154,7 +168,7 @@ export class KeyServices {
       messages: this.broadcaster,
       cursors: new CursorTable(rpc, responding),
       peers: peerQueries(rpc, responding),
-      requireLevel: (level, feature) => maps.requireLevel(level, feature),
+      requireLevel: deletions.requireLevel,
       epoch: () => maps.epoch,
       clusterId: () => maps.map?.clusterId ?? setup.clusterId,
       unixMs: () => clusterClock.unixMs(),
@@ -168,9 +182,10 @@ export class KeyServices {
         isReadOnly(request) ? timed(readOnly.run(request, context), hasResult) : commit(request, context),
       readKeys: (request, context) => timed(readOnly.readKeys(request, context), (error) => error === null),
       estimateKeys: serveEstimates(context),
-      reserve: (request, context) => reserve(this.snapshots.options, request, context),
-      checkDeletable: (ranges, timeoutMs) => checkDeletable(context, ranges, timeoutMs),
-      deleteRange: (range, context) => deleteRange(this.kv, clock, range, context),
+      reserve: deletions.reserve,
+      checkDeletable: deletions.checkDeletable,
+      deleteRange: (range, context) => deleteRange(deletions, range, context),
+      deleteListed: deleteKeys,
       watch: (request, context) => watches.watch(request, context),
       list,
     };

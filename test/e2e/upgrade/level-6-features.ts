@@ -21,6 +21,17 @@ async function readUpToLimit(client: QuorateClient): Promise<void> {
     .finally(() => client.delete('{limit}value'));
 }
 
+/** Sends a range deletion twice with one idempotency key. Resolves to true if a key written in between is kept. */
+async function ignoresDuplicate(client: QuorateClient, url: string): Promise<boolean> {
+  for (const value of ['old', 'new']) {
+    await client.put('duplicate/k', value);
+    const headers = { 'Idempotency-Key': 'twice' };
+    const response = await fetch(`${url}/v1/kv?prefix=duplicate/`, { method: 'DELETE', headers });
+    expect(await response.json()).toEqual({ deleted: 1, more: false });
+  }
+  return (await client.delete('duplicate/k')) !== null;
+}
+
 const grantAppend = ({ admin }: QuorateClient) => admin.putRole('auditor', [{ prefix: '{audit}', access: 'append' }]);
 
 /** The replicas of `old` would stop at a log entry of level 6. */
@@ -28,6 +39,7 @@ export async function expectLevel6Off(cluster: LocalCluster, { upgraded }: Mixed
   expect(await connectTo(cluster, upgraded).admin.upgradeStatus()).toMatchObject({ level: 5 });
   await expect(readUpToLimit(connectTo(cluster, upgraded))).rejects.toMatchObject({ code: 'value_too_large' });
   await expect(setReadOnly(connectTo(cluster, upgraded), true)).rejects.toMatchObject({ code: 'upgrade_required' });
+  expect(await ignoresDuplicate(connectTo(cluster, upgraded), upgraded.http)).toBe(false);
   const log = connectTo(cluster, upgraded).log('{level 6}');
   await log.append('untimed');
   expect((await log.read().next()).value).toMatchObject({ cursor: '1-0', appendedAt: null });
@@ -45,6 +57,7 @@ export async function useLevel6Features(cluster: LocalCluster): Promise<void> {
     appendedAt: expect.any(Date),
   });
   await expect(client.put(key, 'changed')).rejects.toMatchObject({ code: 'log_protected' });
+  expect(await ignoresDuplicate(client, cluster.nodes[0]!.http)).toBe(true);
   await grantAppend(client);
   await client.admin.deleteRole('auditor');
   await setReadOnly(client, true);

@@ -152,9 +152,9 @@ describe('KEYS, DBSIZE, FLUSHDB and FLUSHALL', () => {
     await fill(client, named('k', 1_500));
     const leader = cluster.leaderOf(1)!;
     const id = leader === 'n1' ? 'n2' : 'n1';
-    const batch = vi.spyOn(cluster.node(id).kv, 'batch');
+    const deletion = vi.spyOn(cluster.node(id).kv, 'deleteListed');
     const replies = redis.connect(id).send('flushdb', 'dbsize');
-    await cluster.until(() => batch.mock.calls.length > 0, 'deletions are in flight');
+    await cluster.until(() => deletion.mock.calls.length > 0, 'deletions are in flight');
     cluster.kill(leader);
     expect(await cluster.settle(replies)).toEqual([OK, 0]);
   });

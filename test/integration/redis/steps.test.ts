@@ -255,13 +255,17 @@ describe('a failover', () => {
     const other = redis.connect('n2');
     await client.call('mset quiet 1 busy 1');
     const { kv } = cluster.node('n1');
-    const batch = kv.batch.bind(kv);
-    const spy = vi.spyOn(kv, 'batch').mockImplementationOnce(async (...args) => {
+    const deleteListed = kv.deleteListed.bind(kv);
+    vi.spyOn(kv, 'deleteListed').mockImplementationOnce(async (...args) => {
       await other.send('incr busy');
-      return batch(...args);
+      return deleteListed(...args);
     });
+    const { router } = cluster.node('n1');
+    const [commands, writes] = [vi.spyOn(router, 'propose'), vi.spyOn(router, 'execute')];
     expect(await client.run('flushdb', 'exists quiet busy', 'mset quiet 2 busy 2')).toEqual([OK, 0, OK]);
-    for (const args of [...spy.mock.calls]) await cluster.settle(batch(...args));
+    expect([commands.mock.calls.length > 0, writes.mock.calls.length > 0]).toEqual([true, true]);
+    for (const args of [...commands.mock.calls]) await cluster.settle(router.propose(...args));
+    for (const [request] of [...writes.mock.calls]) await cluster.execute('n1', request);
     expect(await client.call('mget quiet busy')).toEqual(['2', '2']);
   });
 

@@ -167,7 +167,7 @@ it('deletes a prefix across shards, 1,000 keys at a time', { tags: 'slow' }, asy
   await batch(cluster, 'n1', keys(1_000, 'p/').map(put));
   await batch(cluster, 'n1', ['p', 'p/', 'p0'].map(put));
   const remove = async () => (await call(cluster, 'n1', 'DELETE /v1/kv?prefix=p/')).json();
-  expect(await remove()).toEqual({ deleted: 1_000, more: true });
+  expect(await remove()).toEqual({ deleted: 1_000, more: true, cursor: expect.any(String) });
   expect(await remove()).toEqual({ deleted: 1, more: false });
   expect(await remove()).toEqual({ deleted: 0, more: false });
   expect((await call(cluster, 'n1', 'GET /v1/kv')).json().items).toMatchObject([{ key: 'p' }, { key: 'p0' }]);

@@ -360,6 +360,16 @@ export const DIRECTED_MUTANTS: readonly TestedMutant[] = [
     test: ['test/integration/logs/copies.test.ts', 'tells a reader that a copy has gone back'],
   },
 
+  // Range deletion
+  {
+    name: 'range-deletion-unconfirmed',
+    property: 'an attempt that its retry has overtaken deletes no newer key',
+    file: 'src/kv/data/delete/delete-listed.ts',
+    find: 'confirm ? this.#deleteReserved',
+    replace: 'false ? this.#deleteReserved',
+    test: ['test/integration/routing/range-deletion.test.ts', 'overtaken by its retry'],
+  },
+
   // Access control
   {
     name: 'token-cache-trusted-forever',

@@ -803,6 +803,18 @@ export const SIMULATED_MUTANTS: readonly SimulatedMutant[] = [
     faults: [],
   },
 
+  // Range deletion
+  {
+    name: 'range-outcome-unrecorded',
+    property: 'a late duplicate of a range deletion deletes no newer key',
+    file: 'src/kv/storage/store/commands/record-outcome.ts',
+    find: "if (text !== '') record.save(idempotency.fingerprint, result);",
+    replace: '',
+    caughtBy: 'range deletion: a duplicate',
+    faults: [],
+    seconds: 20,
+  },
+
   // Snapshot reads
   {
     name: 'list-not-confirmed',

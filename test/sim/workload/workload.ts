@@ -14,6 +14,7 @@ import type { Trace } from '../common/trace.ts';
 import { AcknowledgedRevisions } from './acknowledged-revisions.ts';
 import { ChaosWorkloads } from './chaos-workloads.ts';
 import { Counters } from './counters.ts';
+import { RangeDeletions } from './range-deletions.ts';
 import type { RedisClients } from './redis-clients.ts';
 
 export interface WorkloadOptions {
@@ -114,11 +115,13 @@ export class Workload {
   #chaosWorkloads: ChaosWorkloads | null = null;
   #running = true;
   readonly #counters: Counters;
+  readonly #rangeDeletions: RangeDeletions;
   #open = 0;
 
   constructor(options: WorkloadOptions) {
     this.#options = options;
     this.#counters = new Counters(options);
+    this.#rangeDeletions = new RangeDeletions(options);
     this.#random = options.random.fork('workload');
     const random = this.#random;
     // Some share a slot, by their hash tag.
@@ -132,7 +135,7 @@ export class Workload {
   }
 
   get open(): number {
-    return this.#open + this.#counters.open;
+    return this.#open + this.#counters.open + this.#rangeDeletions.open;
   }
 
   #client(name: string): QuorateClient {
@@ -172,6 +175,10 @@ export class Workload {
     watch(
       'batches',
       this.#counters.run(() => this.#running),
+    );
+    watch(
+      'range deletions',
+      this.#rangeDeletions.run(() => this.#running),
     );
     watch('expiry', this.#expire());
     watch('chaser', this.#raceReads());

@@ -339,14 +339,34 @@ export type ListOutcome =
     }
   | Failed;
 
-export interface DeleteRangeRequest extends KeyRange {
-  /** That of the previous outcome. It lies within the range. */
-  readonly cursor?: Buffer | null;
+/** Where the deletion of a range continues. */
+export interface DeletionCursor {
+  /** It lies within the range. */
+  readonly key: Buffer;
+  /** The deletion has passed counters of logs, which it must report at its end. */
+  readonly hasCounters: boolean;
 }
 
-/** `more` is true if keys may remain in the range. Before `cursor`, only the counters of logs do. */
+export interface DeleteRangeRequest extends KeyRange {
+  /** That of the previous outcome. */
+  readonly cursor?: DeletionCursor | undefined;
+  /** Has no effect below feature level 6. With it, `start` must not be empty. */
+  readonly idempotency?: Idempotency | null;
+}
+
+/** `more` is true if keys may remain in the range. */
 export type DeleteRangeOutcome =
-  { readonly kind: 'deleted'; readonly count: number; readonly more: boolean; readonly cursor?: Buffer } | Failed;
+  | { readonly kind: 'deleted'; readonly count: number; readonly more: boolean; readonly cursor?: DeletionCursor }
+  | Failed;
+
+export type KeyRevision = Pick<ListItem, 'key' | 'revision'>;
+
+export interface ListedDeletion {
+  /** The number of deleted keys. It is too low if a command was repeated after its response was lost. */
+  readonly count: number;
+  /** The keys that may remain because of an error, in byte order. */
+  readonly left: readonly (KeyRevision & { readonly error: ApiError })[];
+}
 
 /** A condition of a transaction. A missing key has revision 0 and equals no value. */
 export type Compare = { readonly key: Buffer } & (

@@ -11,8 +11,14 @@ import { crc32cOf } from '../../../crc.ts';
 import type { WriteResult } from '../data/keys.ts';
 import { hashPair } from './digest.ts';
 
+/** The outcome of a request that takes several log entries, in a form that its service defines. Needs feature level 6. */
+export interface RecordedOutcome {
+  readonly kind: 'recorded';
+  readonly text: string;
+}
+
 /** The result of a write, or that of a transaction, whose other fields the store defines. */
-export type RecordedResult = WriteResult | { readonly kind: 'committed' };
+export type RecordedResult = WriteResult | RecordedOutcome | { readonly kind: 'committed' };
 
 export const FINGERPRINT_BYTES = 16;
 const IDEMPOTENCY_ROW_BYTES = 48;

@@ -65,6 +65,7 @@ const recorded = z.discriminatedUnion('kind', [
     results: boundedArray(stepResult, Math.max(2 * MAX_TXN_LIST_LENGTH, MAX_STEP_KEYS.write)),
     positions: boundedArray(z.tuple([count, count])),
   }),
+  result('recorded', { text: z.string().min(1) }),
   ...writeResults({}),
 ]);
 

@@ -162,9 +162,11 @@ export async function deleteRange(
 ): Promise<number> {
   checkOptions(options, { ...CALL_OPTIONS, onProgress: FUNCTION });
   const query = deletionQuery(range);
-  let call: Call = { method: 'DELETE', path: '/v1/kv', query, safety: 'repeatable' };
+  let call: Call = { method: 'DELETE', path: '/v1/kv', query, safety: 'keyed' };
   for (let total = 0; ;) {
-    const { deleted, more, cursor } = await context.caller.call(call, options, (response) =>
+    // Without a key, an attempt that arrives after this call has returned would delete newer keys.
+    const headers = { 'Idempotency-Key': context.newId() };
+    const { deleted, more, cursor } = await context.caller.call({ ...call, headers }, options, (response) =>
       readView<{ deleted: number; more: boolean; cursor?: string }>(response, 'deleted'),
     );
     total += deleted;

@@ -84,6 +84,8 @@ function heldWriteOf({ group: shard }: Replica, bytes: Buffer): HeldWrite | null
   const { command } = decoded;
   if (isWrite(command))
     return { kind: 'write', shard, keys: keysOfWrite(command), idempotencyKey: command.idempotency?.key };
+  if (command.kind === 'delete_keys')
+    return { kind: 'write', shard, keys: command.writes.map(({ key }) => lockKey(key)) };
   if (command.kind !== 'txn') return null;
   return {
     kind: 'transaction',

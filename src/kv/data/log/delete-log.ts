@@ -1,26 +1,20 @@
 /** Trims a log, or deletes its entries and consumers. The counter always stays, so that no position is used again. */
-import type { KvRequest, KvService, LogDeletion, LogDeletionRequest, RequestContext } from '../../api/index.ts';
+import { END_OF_POSITIONS, positionOf } from '../../api/data/log-keys.ts';
+import type { KeyRevision, KvService, LogDeletion, LogDeletionRequest, RequestContext } from '../../api/index.ts';
 import { MAX_BATCH_OPS } from '../../api/limits/cluster-limits.ts';
 import { ok, type Result } from '../../api/result.ts';
 import { LogLists, type LogListsOptions } from './log-lists.ts';
 
-type Options = LogListsOptions & Pick<KvService, 'batch'>;
-
-const END_OF_POSITIONS = 2n ** 63n;
+type Options = LogListsOptions & Pick<KvService, 'deleteListed'>;
 
 const lowest = (...positions: bigint[]): bigint => positions.sort((a, b) => Number(a - b))[0]!;
 
-/** Resolves to the number of deleted keys, and to whether all keys are gone. */
-async function deleteKeys({ batch }: Options, keys: readonly Buffer[], context: RequestContext) {
-  const requests = keys.map(
-    (key): KvRequest => ({ kind: 'delete', key, condition: { kind: 'none' }, idempotency: null }),
-  );
-  const outcomes = await batch(requests, { ...context, isUnordered: true });
-  const count = outcomes.filter(({ kind }) => kind === 'deleted').length;
-  const errors = outcomes.flatMap((outcome) => (outcome.kind === 'failed' ? [outcome.error] : []));
+/** Resolves to the number of deleted keys, and to the first key that may remain. */
+async function deleteKeys({ deleteListed }: Options, items: readonly KeyRevision[], context: RequestContext) {
+  const { count, left } = await deleteListed(items, context);
   // Any other error promises that nothing was applied. If keys have been deleted, it is left to the next request.
-  const error = errors.find(({ code }) => code === 'outcome_unknown') ?? (count === 0 ? errors[0] : undefined);
-  return error === undefined ? ok({ count, isComplete: errors.length === 0 }) : ({ ok: false, error } as const);
+  const failed = left.find(({ error }) => error.code === 'outcome_unknown') ?? (count === 0 ? left[0] : undefined);
+  return failed === undefined ? ok({ count, firstLeft: left[0]?.key }) : ({ ok: false, error: failed.error } as const);
 }
 
 export async function deleteLog(
@@ -46,12 +40,13 @@ export async function deleteLog(
   if (entries.value.length > 0) {
     const result = await deleteKeys(
       options,
-      entries.value.map(({ item }) => item.key),
+      entries.value.map(({ item }) => item),
       lists.context,
     );
     if (!result.ok) return result;
-    deleted = result.value.count;
-    next = result.value.isComplete ? entries.value.at(-1)!.position + 1n : start;
+    const { count, firstLeft } = result.value;
+    deleted = count;
+    next = firstLeft === undefined ? entries.value.at(-1)!.position + 1n : positionOf(log, firstLeft)!;
   }
   const more = ok({ deleted, rest: { start: next, end: wanted }, heldBy });
   if (next < end) return more;
@@ -65,7 +60,7 @@ export async function deleteLog(
 async function deleteConsumers(options: Options, lists: LogLists): Promise<Result<boolean>> {
   const consumers = await lists.consumers();
   if (!consumers.ok) return consumers;
-  const keys = consumers.value.slice(0, MAX_BATCH_OPS).map(({ key }) => key);
+  const keys = consumers.value.slice(0, MAX_BATCH_OPS);
   const result = await deleteKeys(options, keys, lists.context);
-  return result.ok ? ok(result.value.isComplete && keys.length === consumers.value.length) : result;
+  return result.ok ? ok(result.value.firstLeft === undefined && keys.length === consumers.value.length) : result;
 }

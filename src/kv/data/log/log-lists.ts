@@ -7,7 +7,15 @@ import { LIST_KEYS, rangeOf } from '../../api/data/key-range.ts';
 import type { LogEnd } from '../../api/data/log-copy.ts';
 import { consumerCursorOf, consumerKey, consumerOf, entryKey, positionOf } from '../../api/data/log-keys.ts';
 import { lastPositionOf, UNTIMED } from '../../api/format/log-stamp.ts';
-import type { KeyRange, KvService, ListedItem, LogConsumer, PositionRange, RequestContext } from '../../api/index.ts';
+import type {
+  KeyRange,
+  KeyRevision,
+  KvService,
+  ListedItem,
+  LogConsumer,
+  PositionRange,
+  RequestContext,
+} from '../../api/index.ts';
 import { MAX_BATCH_OPS, MAX_LOG_CONSUMERS } from '../../api/limits/cluster-limits.ts';
 import { fail, ok, type Result } from '../../api/result.ts';
 import { quotedKey } from '../../api/text/key-json.ts';
@@ -64,15 +72,15 @@ export class LogLists {
   }
 
   /** Returns all consumers, by name. */
-  async consumers(): Promise<Result<(LogConsumer & { readonly key: Buffer })[]>> {
-    const all: (LogConsumer & { readonly key: Buffer })[] = [];
+  async consumers(): Promise<Result<(LogConsumer & KeyRevision)[]>> {
+    const all: (LogConsumer & KeyRevision)[] = [];
     for (let range = rangeOf({ kind: 'prefix', bytes: consumerKey(this.#log) }); all.length <= MAX_LOG_CONSUMERS;) {
       const page = await this.#page(range, MAX_BATCH_OPS, false);
       if (page.kind === 'failed') return { ok: false, error: page.error };
-      for (const { key, value } of page.items) {
+      for (const { key, revision, value } of page.items) {
         const [owner, cursor] = [consumerOf(key), consumerCursorOf(value)];
         if (cursor !== null && owner?.log.equals(this.#log))
-          all.push({ key: Buffer.from(key), name: owner.name, position: cursor.position });
+          all.push({ key: Buffer.from(key), revision, name: owner.name, position: cursor.position });
       }
       if (page.next === null) return ok(all);
       range = { ...range, start: page.next };

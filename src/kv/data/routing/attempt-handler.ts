@@ -135,6 +135,9 @@ export class AttemptHandler implements AttemptOwner {
       case 'committed':
         operation.context.session?.observe(encodePositions(result.positions, maps));
         return this.#pending.finish(operation, txnOutcome(result));
+      case 'batched':
+      case 'recorded':
+        return this.#pending.finish(operation, { kind: 'applied', result, shard: attempt.shard });
       case 'txn_invalid': {
         const { kind, ...error } = result;
         return operation.reject(maps.epoch, withCounter(error, operation.request));

@@ -14,7 +14,7 @@ import type {
 } from '../../api/index.ts';
 import { MAX_STALENESS_MS } from '../../api/limits/cluster-limits.ts';
 import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.ts';
-import { addsData, type TxnPart } from '../../storage/store/index.ts';
+import { addsData, type KvResult, type TxnPart } from '../../storage/store/index.ts';
 import type { Bundler } from './bundle.ts';
 
 /** A transaction, routed like a write to its anchor key. */
@@ -25,8 +25,18 @@ export interface RoutedTxn {
   readonly part: TxnPart;
 }
 
-export type RoutedRequest = KvRequest | RoutedTxn;
-export type Outcome = KvOutcome | TxnOutcome;
+/** A step of a range deletion, routed like a write to `key`. It must be safe to repeat. */
+interface RoutedCommand {
+  readonly kind: 'command';
+  readonly key: Buffer;
+}
+
+export type CommandOutcome =
+  | { readonly kind: 'applied'; readonly result: KvResult; readonly shard: GroupId }
+  | { readonly kind: 'failed'; readonly error: ApiError };
+
+export type RoutedRequest = KvRequest | RoutedTxn | RoutedCommand;
+export type Outcome = KvOutcome | TxnOutcome | CommandOutcome;
 
 /** Why an operation is waiting. Determines its error if the deadline passes. */
 export type WaitReason =
@@ -154,12 +164,19 @@ export class Operation {
   }
 
   get valueBytes(): number {
-    return this.request.kind === 'txn' ? this.command!.length : valueBytesOf(this.request);
+    const { request } = this;
+    return request.kind === 'txn' || request.kind === 'command' ? this.command!.length : valueBytesOf(request);
   }
 
   /** True for a read, or a write that has an idempotency key or is harmless to repeat. */
   get isIdempotent(): boolean {
-    return this.request.kind === 'get' || this.request.idempotency !== null || this.context.isRepeatable === true;
+    const { request } = this;
+    return (
+      request.kind === 'get' ||
+      request.kind === 'command' ||
+      request.idempotency !== null ||
+      this.context.isRepeatable === true
+    );
   }
 
   /** Records a new attempt of the write, and returns the one that it must link to. */

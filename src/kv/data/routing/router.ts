@@ -14,6 +14,7 @@ import { Method } from '../../cluster/rpc/typed-rpc.ts';
 import {
   appendsOf,
   encodeCommand,
+  type KvCommand,
   keysOf,
   type LockRange,
   levelOf,
@@ -28,6 +29,7 @@ import { AttemptHandler, type AttemptHandlerOptions } from './attempt-handler.ts
 import { encodeGetRequest, encodeWriteRequest } from './forward-codec.ts';
 import { LeaderSearch } from './leader-search.ts';
 import {
+  type CommandOutcome,
   leaderlessBound,
   Operation,
   type Outcome,
@@ -100,6 +102,15 @@ export class Router {
     this.#admit(request, encodeCommand({ kind: 'txn', part: request.part, shard: 0 }, 0), context, done);
   }
 
+  /** Proposes a step of a range deletion to the shard that serves `key`. It is repeated after an unknown outcome. */
+  propose(
+    key: Buffer,
+    command: Extract<KvCommand, { readonly kind: 'delete_keys' | 'record_outcome' }>,
+    context: RequestContext,
+  ): Promise<CommandOutcome> {
+    return new Promise((resolve) => this.#admit({ kind: 'command', key }, encodeCommand(command, 0), context, resolve));
+  }
+
   /** `done` receives the type of outcome that belongs to the request. */
   #admit(
     request: RoutedRequest,
@@ -161,6 +172,7 @@ export class Router {
 
   #stuckLocksOf({ request }: Operation): StuckLock[] {
     const { locks } = this.#options.outages;
+    if (request.kind === 'command') return [];
     if (request.kind === 'get') return request.consistency === 'stale' ? [] : locks.on([lockName(request.key)]);
     const tails = logTailsOf(request.kind === 'txn' ? appendsOf(request.part) : [request]);
     return [...locks.onWrites([...keysOfRequest(request), ...tails]), ...locks.inRanges(rangesOf(request))];

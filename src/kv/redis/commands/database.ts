@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { type Access, toWrite } from '../../api/auth/access.ts';
 import { isProtectedKey } from '../../api/errors.ts';
 import { collectionTypeOf } from '../../api/format/collection-codec.ts';
-import type { ApiError, KvRequest, ListedItem } from '../../api/index.ts';
+import type { ApiError, KeyRevision, ListedItem } from '../../api/index.ts';
 import { UNLIMITED, workOf } from '../../api/limits/allowance.ts';
 import { MAX_BATCH_OPS } from '../../api/limits/cluster-limits.ts';
 import { databasePrefix, REDIS_DATABASES } from '../../api/redis/redis-keys.ts';
@@ -144,40 +144,24 @@ async function countKeys(session: Session, _args: Args, context: ServeContext): 
   return count;
 }
 
-type Listed = Pick<ListedItem, 'key' | 'revision'>;
-
 /**
  * Repeats the deletions that fail, as long as others succeed. Returns the error otherwise, which is that of a protected
  * key only if nothing else is left.
- *
- * A delayed attempt could arrive after the reply, and delete a newer value. So a deletion names the revision that was
- * listed, which is cheaper than an idempotency key. It gets one only if the key has changed since.
  */
-async function deleteAll(session: Session, keys: readonly Listed[], context: ServeContext): Promise<ApiError | null> {
-  let left = keys.map(
-    ({ key, revision }): KvRequest => ({
-      kind: 'delete',
-      key,
-      condition: { kind: 'revision', revision },
-      idempotency: null,
-    }),
-  );
-  while (left.length > 0) {
-    const outcomes = await session.node.kv.batch(left, { ...context, isRepeatable: true, isUnordered: true });
-    const errors = outcomes.flatMap((outcome) => (outcome.kind === 'failed' ? [outcome.error] : []));
-    if (errors.length === left.length) return errors.find((error) => !isProtectedKey(error)) ?? errors[0]!;
+async function deleteAll(
+  { node }: Session,
+  keys: readonly KeyRevision[],
+  context: ServeContext,
+): Promise<ApiError | null> {
+  for (let wanted = keys; wanted.length > 0;) {
+    const { left } = await node.kv.deleteListed(wanted, context);
+    const errors = left.map(({ error }) => error);
+    if (left.length === wanted.length) return errors.find((error) => !isProtectedKey(error)) ?? errors[0]!;
     // Deletions on an unreachable shard have waited for the whole timeout, and would only do so again.
-    const unreachable = session.node.kv.unreachableShards().map((shard) => `s${shard}`);
+    const unreachable = node.kv.unreachableShards().map((shard) => `s${shard}`);
     const outage = errors.find(({ shard = '' }) => unreachable.includes(shard));
     if (outage !== undefined) return outage;
-    left = left.flatMap((request, i): KvRequest[] => {
-      const outcome = outcomes[i]!;
-      if (outcome.kind === 'failed') return [request];
-      if (outcome.kind !== 'precondition_failed' || outcome.revision === null) return [];
-      return [
-        { kind: 'delete', key: request.key, condition: { kind: 'none' }, idempotency: context.nextIdempotency() },
-      ];
-    });
+    wanted = left;
   }
   return null;
 }

@@ -72,7 +72,6 @@ export interface NodeServices {
 }
 
 export interface ServeContext extends RequestContext {
-  readonly nextIdempotency: () => Idempotency;
   /** Runs long synchronous work within the client's share of the event loop. */
   readonly inTurn: (work: () => void) => void;
 }

@@ -365,9 +365,8 @@ export class ClientSession implements Session {
 
   async #serveCall(call: Call, requester: Requester): Promise<Reply> {
     const { command, args } = call;
-    const nextIdempotency = () => this.node.executor.store.nextIdempotency();
     const serve = async (timeoutMs: number): Promise<Reply> =>
-      command.serve!(this, args, { ...contextOf(requester, timeoutMs), inTurn: requester.inTurn, nextIdempotency });
+      command.serve!(this, args, { ...contextOf(requester, timeoutMs), inTurn: requester.inTurn });
     const reply = await this.#budget.serve(call, (timeoutMs) => serve(timeoutMs).catch(replyOf));
     if (command.name === 'watch' && isError(reply)) this.#hasFailedWatch = true;
     return reply;

@@ -109,6 +109,9 @@ const BY_TRAITS = Array.from({ length: 256 }, (_, traits) => {
 /** Returns a transaction that consists of its traits, for a check that needs nothing else. It cannot be proposed. */
 export const commandWithTraits = (traits: number): Buffer => BY_TRAITS[traits]!;
 
+/** Returns the number of writes in a batch or a `delete_keys`, or 1 for any other command. */
+export const countWrites = (command: Buffer): number => traitsOf(command)?.countWrites?.(command) ?? 1;
+
 export const isTxn = (command: Uint8Array): boolean => traitsOf(command)?.kind === 'txn';
 
 /** True for a client's write to one key. */

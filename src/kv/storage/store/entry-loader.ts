@@ -10,8 +10,7 @@ import {
   UnsupportedFormatError,
   type ViewableRows,
 } from '../../../raft/index.ts';
-import { decodeHeader } from './command-codec.ts';
-import { countWrites } from './commands/batch.ts';
+import { countWrites, decodeHeader } from './command-codec.ts';
 import { type RangeReads, readNow } from './commands/list.ts';
 import { malformed } from './format/command-fields.ts';
 import type { Malformed } from './format/types.ts';
@@ -163,7 +162,7 @@ function* readOnce(range: EngineRange): RangeReads<readonly EngineRow[]> {
 }
 
 const batchedWrites = (decoded: Decoded | undefined): number =>
-  decoded?.command.kind === 'batch' ? decoded.command.writes.length : 0;
+  decoded !== undefined && 'writes' in decoded.command ? decoded.command.writes.length : 0;
 
 function decode(data: Uint8Array, supportedLevel: number): Decoded | Malformed {
   const bytes = asBuffer(data);

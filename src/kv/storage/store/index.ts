@@ -21,6 +21,7 @@ export {
   toClusterTime,
 } from './command-codec.ts';
 export { joinWrites, MAX_BATCH_STORED_BYTES } from './commands/batch.ts';
+export { deleteAtRevision } from './commands/delete-keys.ts';
 export type { DueRecord, ExpireCommand } from './commands/expire.ts';
 export { IDEMPOTENCY_TTL_MS, MAX_TIMESTAMP_LAG_MS, RETRY_PERIOD_MS } from './commands/idempotency.ts';
 export type { PinnedRecords } from './commands/list.ts';

@@ -28,9 +28,10 @@ import {
 import type { KeyEstimate, RangeCompare } from '../../api/data/keys.ts';
 import { isReserved, type Reserved } from '../../api/data/reserved-keys.ts';
 import { BackupView } from './backup/backup-view.ts';
-import { isKeyWrite, levelOfCommand, timestampOf } from './command-codec.ts';
-import { batch, countWrites } from './commands/batch.ts';
+import { countWrites, isKeyWrite, levelOfCommand, timestampOf } from './command-codec.ts';
+import { batch } from './commands/batch.ts';
 import { countPage } from './commands/count.ts';
+import { deleteKeys } from './commands/delete-keys.ts';
 import { estimateKeys } from './commands/estimate.ts';
 import {
   type DueRecord,
@@ -83,7 +84,7 @@ type CheckpointCallback = (checkpoint: Checkpoint | null) => void;
 const MISSING: LookupResult = { kind: 'missing' };
 const TXN_TAGS = [txn, txnBegin, txnPrepare, txnDecide, txnFinish, txnLock, txnCommit].map(({ tag }) => tag);
 /** These do not change the owner of a slot, for which followers may wait. For locks, see `awaitUnlock`. */
-const ROUTINE_TAGS = [...TXN_TAGS, ...[batch, txnForget, expire, trim].map(({ tag }) => tag)];
+const ROUTINE_TAGS = [...TXN_TAGS, ...[batch, deleteKeys, txnForget, expire, trim].map(({ tag }) => tag)];
 const TXN_BYTES_PER_WEIGHT = 128;
 
 export class KvStateMachine implements StateMachine {

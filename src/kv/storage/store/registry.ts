@@ -4,7 +4,9 @@ import type { WriteCommand, WriteResult } from '../../api/data/keys.ts';
 import { WRITES } from './commands/apply-write.ts';
 import { batch } from './commands/batch.ts';
 import type { CommandDefinition } from './commands/definition.ts';
+import { deleteKeys } from './commands/delete-keys.ts';
 import { expire } from './commands/expire.ts';
+import { recordOutcome } from './commands/record-outcome.ts';
 import { setLevel } from './commands/set-level.ts';
 import { setReadOnly } from './commands/set-read-only.ts';
 import { trim } from './commands/trim.ts';
@@ -65,6 +67,8 @@ const COMMANDS = [
   txnLock,
   txnCommit,
   setReadOnly,
+  deleteKeys,
+  recordOutcome,
 ] as const;
 
 type Registered = (typeof COMMANDS)[number];

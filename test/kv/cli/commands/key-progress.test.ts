@@ -29,3 +29,12 @@ test.each([
   expect(quick).toMatchObject({ exit: 0, err: '' });
   expect(await run(5_000)).toMatchObject({ out: quick.out, err: `2 keys ${verb} so far\n4 keys ${verb} so far\n` });
 });
+
+test.each(['lock_held', 'log_protected'])('del --prefix prints its count before it fails with %s', async (code) => {
+  const problem = { type: '', title: '', status: 409, code, detail: 'some keys remain', retryable: false };
+  const run = await runAgainst(
+    (_, index) => (index < 2 ? json(200, { deleted: 2, more: true }) : json(409, problem)),
+    ['del', '--prefix', 'p'],
+  );
+  expect(run).toMatchObject({ exit: 1, out: 'deleted 4 keys\n', err: expect.stringContaining('some keys remain') });
+});

@@ -1,4 +1,5 @@
 /** In-memory fakes of a node's key and admin services, which record the calls made by the HTTP layer. */
+import { randomBytes } from 'node:crypto';
 import { ADMIN_ROUTE_NAMES, type AdminRouteName } from '../../../../src/kv/api/admin/routes.ts';
 import type { Condition } from '../../../../src/kv/api/data/keys.ts';
 import type {
@@ -19,9 +20,11 @@ import type {
   TxnRequest,
 } from '../../../../src/kv/api/index.ts';
 import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.ts';
-import { deleteRange } from '../../../../src/kv/data/list/delete-range.ts';
+import { deleteListed } from '../../../../src/kv/data/delete/delete-listed.ts';
+import { type DeleteRangeOptions, deleteRange } from '../../../../src/kv/data/delete/delete-range.ts';
 import { runBatch } from '../../../../src/kv/data/routing/batch.ts';
 import { openSession } from '../../../../src/kv/data/routing/session.ts';
+import { SimClock, SimScheduler } from '../../../support/clock.ts';
 
 interface Stored {
   key: Buffer;
@@ -33,7 +36,7 @@ interface Stored {
 }
 
 const maps = new ShardMapCache();
-const clock = { monotonicMs: () => 0 };
+const clock = new SimClock(new SimScheduler());
 
 export class FakeKv implements KvService {
   readonly maxReadBytes = 2 ** 24;
@@ -124,8 +127,24 @@ export class FakeKv implements KvService {
   }
 
   deleteRange(range: KeyRange, context: RequestContext): Promise<DeleteRangeOutcome> {
-    return deleteRange(this, clock, range, context);
+    return deleteRange(this.#deletions, range, context);
   }
+
+  deleteListed: KvService['deleteListed'] = (items, context) => deleteListed(this.#deletions, items, context);
+
+  /** As below feature level 6, so that every deletion goes through `batch`. */
+  readonly #deletions: DeleteRangeOptions = {
+    clock,
+    randomBytes,
+    list: (request, context) => this.list(request, context),
+    batch: (requests, context) => this.batch(requests, context),
+    reserve: this.reserve,
+    checkDeletable: () => this.checkDeletable(),
+    shardOf: (key) => this.shardOf(key),
+    requireLevel: () => ({ code: 'upgrade_required', detail: '' }),
+    propose: () => Promise.reject(new Error('no shards')),
+    isAudited: () => false,
+  };
 
   #apply(request: KvRequest): KvOutcome {
     const name = Buffer.from(request.key).toString('hex');

@@ -33,9 +33,9 @@ export class MonotonicCounters {
   }
 }
 
-/** Returns the applied writes of a batch, or else the command itself, each with its result. */
+/** Returns the applied writes of a batch or a `delete_keys`, or else the command itself, each with its result. */
 export const partsOf = (command: KvCommand, result: KvResult): (readonly [KvCommand, KvResult])[] =>
-  command.kind === 'batch' && result.kind === 'batched'
+  'writes' in command && result.kind === 'batched'
     ? result.results.map((own, i) => [command.writes[i]!, own])
     : [[command, result]];
 

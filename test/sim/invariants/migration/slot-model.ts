@@ -86,7 +86,8 @@ export class SlotModel {
   /** Call after the command is applied. Returns the violation, or null. */
   read(command: KvCommand, result: KvResult, before: Before, machine: MachineView): string | null {
     if (isWrite(command)) return this.#write(slotOfKey(command.key), result);
-    if (command.kind === 'batch') throw new Error('the writes of a batch are checked one by one');
+    if (command.kind === 'record_outcome') return this.#write(slotOfKey(command.anchor), result);
+    if ('writes' in command) throw new Error('the writes of a batch are checked one by one');
     if (result.kind === 'malformed' || touchesNoSlot(command)) return null;
     if (isRestoreStep(command)) return `${command.kind} in a cluster that is in use`;
     if (command.kind === 'fence_moves' || command.kind === 'reassign') return 'a recovery without a lost majority';

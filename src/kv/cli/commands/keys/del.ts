@@ -1,5 +1,7 @@
 /** `quorate del`: deletes a key, or all keys of a range. */
 import type { Argv } from 'yargs';
+import { isProtectedKey } from '../../../api/errors.ts';
+import type { QuorateError } from '../../../client/index.ts';
 import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption, YES_OPTION } from '../../args/options.ts';
 import { parseKey, parseRevision } from '../../args/values.ts';
 import { confirmChange } from '../../common/confirm.ts';
@@ -33,6 +35,8 @@ async function deleteRange(args: GlobalOptions & { readonly yes: boolean }, rang
   if (empty !== undefined) throw new UsageError(`--${empty}: must not be empty`);
   if (!(range.prefix || (range.start && range.end)))
     throw new UsageError('a range needs --prefix, or both --start and --end');
+  const report = (deleted: number): Promise<void> =>
+    print(args.output, { deleted }, (colors) => `${colors.green('deleted')} ${plural(deleted, 'key')}`);
   const deleted = await withClient(args, async (client) => {
     await confirmChange(client, args.yes, async () => {
       const keys = await withKeyProgress('counted', (onProgress) =>
@@ -40,11 +44,23 @@ async function deleteRange(args: GlobalOptions & { readonly yes: boolean }, rang
       );
       return keys === 0 ? null : `It will delete ${plural(keys, 'key')} ${rangeText(range)}.`;
     });
+    let total = 0;
     return withHints(RANGE_HINTS, () =>
-      withKeyProgress('deleted', (onProgress) => client.deleteRange(range, { onProgress })),
+      withKeyProgress('deleted', (show) =>
+        client.deleteRange(range, {
+          onProgress: (keys) => {
+            total = keys;
+            show(keys);
+          },
+        }),
+      ).catch(async (error: QuorateError) => {
+        // The deletion is complete, apart from the keys that the error names.
+        if (isProtectedKey(error)) await report(total);
+        throw error;
+      }),
     );
   });
-  await print(args.output, { deleted }, (colors) => `${colors.green('deleted')} ${plural(deleted, 'key')}`);
+  await report(deleted);
 }
 
 export const delCommand = (yargs: Argv<GlobalOptions>) =>

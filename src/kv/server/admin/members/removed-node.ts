@@ -53,6 +53,11 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
         removal.reason === null ? kv.transact(request, context) : failed(removal.reason),
       deleteRange: async (range, context) =>
         removal.reason === null ? kv.deleteRange(range, context) : failed(removal.reason),
+      deleteListed: async (items, context) => {
+        const { reason } = removal;
+        if (reason === null) return kv.deleteListed(items, context);
+        return { count: 0, left: items.map((item) => ({ ...item, error: failed(reason).error })) };
+      },
       watch: async (request, context) =>
         removal.reason === null ? kv.watch(request, context) : fail('unavailable', removal.reason),
       list: (request, context) =>

@@ -8,7 +8,7 @@ import { isBounded } from '../../../api/data/counter.ts';
 import type { CopyCommand } from '../../../api/data/keys.ts';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.ts';
 import { formatStamp } from '../../../api/format/log-stamp.ts';
-import type { ClientWrite, KvWrite } from '../../../api/index.ts';
+import type { ClientWrite, KeyRange, KvWrite } from '../../../api/index.ts';
 import { CONTENT_TYPE_DEFAULT } from '../server/request-headers.ts';
 import type { Lifetime } from './expiry.ts';
 
@@ -57,6 +57,9 @@ export const txnFingerprint = (body: object): Uint8Array => digest(JSON.stringif
 
 export const releaseFingerprint = (lease: string, token: number | null): Uint8Array =>
   digest(JSON.stringify(['RELEASE', lease, token]));
+
+export const rangeDeletionFingerprint = ({ start, end }: KeyRange, cursor: string): Uint8Array =>
+  digest(JSON.stringify(['DELETE_RANGE', start.toString('base64'), end?.toString('base64'), cursor]));
 
 function joined(text: string, bytes: Uint8Array): Buffer {
   const at = Buffer.byteLength(text);

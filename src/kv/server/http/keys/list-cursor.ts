@@ -7,7 +7,8 @@
  */
 import { createHash } from 'node:crypto';
 import { RESERVED_START } from '../../../api/data/reserved-keys.ts';
-import type { KeyRange } from '../../../api/index.ts';
+import type { DeletionCursor, KeyRange } from '../../../api/index.ts';
+import { fail, ok, type Result } from '../../../api/result.ts';
 import { decodeBase64 } from '../../../api/text/base64.ts';
 
 const VERSION = 1;
@@ -48,4 +49,16 @@ export function decodeCursor(text: string, bounds: KeyRange, reverse = false): C
   const toEnd = next.compare(bounds.end ?? RESERVED_START);
   const inside = next.compare(bounds.start) >= 0 && (reverse ? toEnd <= 0 : toEnd < 0);
   return inside ? { ok: true, next } : { ok: false, detail: 'cursor points outside its bounds' };
+}
+
+/** Ends the cursor of a range deletion that has passed counters of logs. It cannot occur in base64url. */
+const HAS_COUNTERS = '.c';
+
+export const encodeDeletionCursor = (bounds: KeyRange, { key, hasCounters }: DeletionCursor): string =>
+  encodeCursor(bounds, key) + (hasCounters ? HAS_COUNTERS : '');
+
+export function decodeDeletionCursor(text: string, bounds: KeyRange): Result<DeletionCursor> {
+  const hasCounters = text.endsWith(HAS_COUNTERS);
+  const decoded = decodeCursor(hasCounters ? text.slice(0, -HAS_COUNTERS.length) : text, bounds);
+  return decoded.ok ? ok({ key: decoded.next, hasCounters }) : fail('invalid_argument', decoded.detail);
 }

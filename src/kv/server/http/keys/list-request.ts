@@ -85,7 +85,7 @@ export function parseList(head: RequestHead): Parsed<ListHead> {
 }
 
 /** Returns the part of the bounds that the cursor leaves to be listed. */
-export function parseRest(query: Query, bounds: KeyRange, reverse: boolean): Parsed<KeyRange> {
+function parseRest(query: Query, bounds: KeyRange, reverse: boolean): Parsed<KeyRange> {
   const cursor = textParameter(query, 'cursor');
   if (!cursor.ok) return cursor;
   if (cursor.value === null || cursor.value === '') return { ok: true, value: bounds };

@@ -9,11 +9,13 @@ import type { DeleteRangeRequest, ListOutcome } from '../../../api/index.ts';
 import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.ts';
 import { fail, ok } from '../../../api/result.ts';
 import { type DataRoute, defineRoute } from '../data/route.ts';
-import { enc, json, READ_QUERY } from '../server/openapi-parts.ts';
-import { conditionHeader } from '../server/request-headers.ts';
+import { enc, IDEMPOTENCY_HEADER, json, READ_QUERY } from '../server/openapi-parts.ts';
+import { textParameter } from '../server/query.ts';
+import { conditionHeader, parseIdempotencyKey } from '../server/request-headers.ts';
 import { jsonResponse, problemResponse } from '../server/response.ts';
-import { encodeCursor } from './list-cursor.ts';
-import { LIMIT_DEFAULT, MAX_LIMIT, parseBounds, parseList, parseRest } from './list-request.ts';
+import { rangeDeletionFingerprint } from './fingerprint.ts';
+import { decodeDeletionCursor, encodeDeletionCursor } from './list-cursor.ts';
+import { LIMIT_DEFAULT, MAX_LIMIT, parseBounds, parseList } from './list-request.ts';
 import { renderListOutcome } from './list-response.ts';
 
 const text = (description: string) => z.string().optional().describe(description);
@@ -29,7 +31,7 @@ const pageOrCount = named('PageOrCount', z.union([page, count]));
 const deletedKeys = component('DeletedKeys', {
   deleted: z.int(),
   more: z.boolean().describe('Repeat the request'),
-  cursor: text('Lets the next request skip the counters of logs that this one has passed'),
+  cursor: text('Pass it to the next request, which then does not read the range from its start'),
 });
 
 const EMPTY_PAGE: ListOutcome = { kind: 'page', items: [], next: null };
@@ -92,9 +94,10 @@ const deleteRange = defineRoute<DeleteRangeRequest>({
     cursor: text('The cursor of the previous response'),
     enc,
   },
+  headers: IDEMPOTENCY_HEADER,
   responses: () => ({ 200: json('The number of keys deleted', deletedKeys) }),
-  errors: ['invalid_key', 'key_too_large', 'lock_held', 'log_protected', 'read_only', 'outcome_unknown'],
-  parse({ query, headers }) {
+  errors: ['invalid_key', 'key_too_large', 'conflict', 'lock_held', 'log_protected', 'read_only', 'outcome_unknown'],
+  parse({ query, headers, idempotencyScope }) {
     if (conditionHeader(headers) !== undefined) {
       return fail('invalid_argument', 'If-Match and If-None-Match apply only to single keys');
     }
@@ -104,9 +107,17 @@ const deleteRange = defineRoute<DeleteRangeRequest>({
     if (!query.has('prefix') && !(query.has('start') && query.has('end')))
       return fail('invalid_argument', 'a deletion needs prefix, or both start and end');
     const bounds = parseBounds(query);
-    if (!bounds.ok || !query.get('cursor')) return bounds;
-    const rest = parseRest(query, bounds.value, false);
-    return rest.ok ? ok({ ...bounds.value, cursor: rest.value.start }) : rest;
+    if (!bounds.ok) return bounds;
+    const given = textParameter(query, 'cursor');
+    if (!given.ok) return given;
+    const cursorText = given.value ?? '';
+    const cursor = cursorText === '' ? ok(undefined) : decodeDeletionCursor(cursorText, bounds.value);
+    if (!cursor.ok) return cursor;
+    const key = parseIdempotencyKey(headers, idempotencyScope);
+    if (!key.ok) return key;
+    const idempotency =
+      key.value === null ? null : { key: key.value, fingerprint: rangeDeletionFingerprint(bounds.value, cursorText) };
+    return ok({ ...bounds.value, cursor: cursor.value, idempotency });
   },
   permission: (range) => [toWrite(range)],
   operations: () => MAX_BATCH_OPS,
@@ -116,7 +127,7 @@ const deleteRange = defineRoute<DeleteRangeRequest>({
     const body = {
       deleted: outcome.count,
       more: outcome.more,
-      cursor: outcome.cursor && encodeCursor(range, outcome.cursor),
+      cursor: outcome.cursor && encodeDeletionCursor(range, outcome.cursor),
     };
     respond(jsonResponse(200, JSON.stringify(body), kv.epoch()));
   },

@@ -42,9 +42,7 @@ export function joinWrites(writes: readonly Buffer[]): Buffer {
   return bytes;
 }
 
-/** Returns the number of writes in an encoded batch without decoding them, or 1 for any other command. */
-export function countWrites(command: Buffer): number {
-  if (command[TAG_AT] !== TAG) return 1;
+function countWrites(command: Buffer): number {
   let count = 0;
   for (let at = COMMAND_HEAD_BYTES; at + 4 <= command.length; at += 4 + command.readUInt32LE(at)) count++;
   return count;
@@ -71,7 +69,22 @@ function decode(bytes: Buffer): BatchCommand {
 }
 
 /** Returns the row key of each write's record. They are needed to prefetch, to load and to apply the batch. */
-const recordKeysOf = memoize(({ writes }: BatchCommand): readonly Buffer[] => writes.map(({ key }) => recordKey(key)));
+export const recordKeysOf = memoize(({ writes }: Pick<BatchCommand, 'writes'>): readonly Buffer[] =>
+  writes.map(({ key }) => recordKey(key)),
+);
+
+/** Applies the writes in order, until the records that they have read exceed `maxStoredBytes`. */
+export function applyWrites(state: StoreState, command: Pick<BatchCommand, 'writes'>, maxStoredBytes: number): Batched {
+  const results: Batched['results'][number][] = [];
+  const endBytes = state.bytesRead + maxStoredBytes;
+  const keys = recordKeysOf(command);
+  for (const write of command.writes) {
+    const definition = WRITES[write.kind];
+    if (state.bytesRead > endBytes || requiredLevel(definition, write) > state.level) break;
+    results.push(definition.applyAt(state, write, keys[results.length]!));
+  }
+  return { kind: 'batched', results };
+}
 
 function rowsOf(state: StoreState, command: BatchCommand): Buffer[] {
   const [rows, keys] = [[] as Buffer[], recordKeysOf(command)];
@@ -85,20 +98,11 @@ export const batch: CommandDefinition<BatchCommand, Batched> = {
   results: ['batched'],
   encode: ({ writes }) => joinWrites(writes.map(encodePart)),
   decode,
+  countWrites,
   reads: (state, command) => (state.idempotencyFilter.isComplete ? recordKeysOf(command) : rowsOf(state, command)),
   load(state, command, pins) {
     const rows = rowsOf(state, command);
     return state.rows.loader!.pin(rows) ? null : loadInSteps(pins, () => stepsUpTo(rows, MAX_BATCH_STORED_BYTES, pins));
   },
-  apply(state, command) {
-    const results: Batched['results'][number][] = [];
-    const endBytes = state.bytesRead + MAX_BATCH_STORED_BYTES;
-    const keys = recordKeysOf(command);
-    for (const write of command.writes) {
-      const definition = WRITES[write.kind];
-      if (state.bytesRead > endBytes || requiredLevel(definition, write) > state.level) break;
-      results.push(definition.applyAt(state, write, keys[results.length]!));
-    }
-    return { kind: 'batched', results };
-  },
+  apply: (state, command) => applyWrites(state, command, MAX_BATCH_STORED_BYTES),
 };

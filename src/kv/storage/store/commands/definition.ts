@@ -35,6 +35,8 @@ export interface CommandDefinition<Command extends Tagged, Result extends Tagged
   encode(command: Command): Buffer;
   /** Decodes a command whose header has been checked. Throws `DecodeError`. */
   decode(bytes: Buffer): Command;
+  /** For a command with several writes: counts them without decoding it. Must not throw. */
+  countWrites?(bytes: Buffer): number;
   /** Returns the slots that `apply` may take out of state `None`. The replica first deletes their unowned rows. */
   claims?(state: StoreState, command: Command): SlotRanges;
   /**

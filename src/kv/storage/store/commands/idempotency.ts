@@ -40,6 +40,11 @@ export interface Conflict {
   readonly kind: 'conflict';
 }
 
+type RequestKind = 'write' | 'txn' | 'outcome';
+
+const requestKindOf = ({ kind }: RecordedResult): RequestKind =>
+  kind === 'committed' ? 'txn' : kind === 'recorded' ? 'outcome' : 'write';
+
 /** Adds the row that an `IdempotencyHandle` would read, if any, to `rows`. */
 export function idempotencyRows(
   state: StoreState,
@@ -64,7 +69,7 @@ export class IdempotencyHandle<Result extends RecordedResult = WriteResult> {
   }
 
   /** Returns the result for a retry, or null if the request is new. An expired record counts as absent. */
-  replay(fingerprint: Uint8Array, request: 'write' | 'txn', clockMs = this.#state.clockMs): Result | Conflict | null {
+  replay(fingerprint: Uint8Array, request: RequestKind, clockMs = this.#state.clockMs): Result | Conflict | null {
     const row = this.#row;
     const { idempotencyChecks: checks, idempotencyFilter: filter } = this.#state;
     if (row !== undefined) checks.found++;
@@ -74,7 +79,7 @@ export class IdempotencyHandle<Result extends RecordedResult = WriteResult> {
     if (!sameFingerprint(row, fingerprint)) return { kind: 'conflict' };
     const result = recordedResult(row);
     // The fingerprint covers the kind of request, but a forged backup can pair it with any result.
-    return (result.kind === 'committed') === (request === 'txn') ? (result as Result) : { kind: 'conflict' };
+    return requestKindOf(result) === request ? (result as Result) : { kind: 'conflict' };
   }
 
   save(fingerprint: Uint8Array, result: Result): void {

@@ -135,6 +135,7 @@ describe('delete by prefix', () => {
     [{ status: 503 }, [failed('no_leader')]],
     [{ status: 504 }, [deleted, failed('no_leader'), failed('outcome_unknown')]],
   ])('returns %j after a failure', async (body, outcomes) => {
+    await batch(outcomes.map((_, i) => ({ ...PUT, key: `k${i}` })));
     vi.spyOn(api.kv, 'batch').mockResolvedValue(outcomes);
     expect((await api.call('DELETE', '/v1/kv?prefix=k')).json()).toMatchObject(body);
   });

@@ -17,6 +17,7 @@ import {
   decodeCommand,
   decodeLookup,
   decodeResult,
+  deleteAtRevision,
   encodeCommand,
   encodeLookup,
   encodeResult,
@@ -147,6 +148,21 @@ describe('command encoding', () => {
     for (const [command, bytes] of [
       [{ kind: 'set_read_only', list }, bytesOf('013c', STAMP, listBytes)],
       [{ ...install, readOnly: list } as KvCommand, installBytes + listBytes],
+    ] as const) {
+      expect(hex(encodeCommand(command, 5))).toBe(bytes);
+      expect(decodeCommand(Buffer.from(bytes, 'hex'))).toEqual({ timestampMs: 5, command });
+    }
+  });
+
+  it('encodes the commands of a range deletion', () => {
+    const key = Buffer.from('k');
+    const idempotency = { key: 'i', fingerprint: Buffer.alloc(16, 7) };
+    for (const [command, bytes] of [
+      [{ kind: 'delete_keys', writes: [deleteAtRevision(key, 2)] }, bytesOf('013e', STAMP, '01000000', '01006b', TWO)],
+      [
+        { kind: 'record_outcome', anchor: key, idempotency, text: '{}' },
+        bytesOf('013f', STAMP, '04', '01006b', '0169', '07'.repeat(16), '02000000', '7b7d'),
+      ],
     ] as const) {
       expect(hex(encodeCommand(command, 5))).toBe(bytes);
       expect(decodeCommand(Buffer.from(bytes, 'hex'))).toEqual({ timestampMs: 5, command });
