@@ -175,7 +175,7 @@ export class SoloCommit {
     // If several shards write, the decision lists their keys in a manifest. After a shard has lost its majority, the
     // forced recovery uses the manifest to find transactions that survived only in part.
     const written = voted.flatMap((part) => writtenPart(part, result.succeeded));
-    const manifest = written.length > 1 ? { startedMs: txn.startedMs, parts: written } : undefined;
+    const manifest = written.length > 1 ? { parts: written, startedMs: txn.startedMs } : undefined;
     const decision = { succeeded: result.succeeded, revision: commitRevision(voted), participants, manifest };
     const recorded = txn.idempotency === null ? null : result;
     const command = { kind: 'txn_decide', id, decision, result: recorded } as const;

@@ -163,7 +163,7 @@ class SharedExecution {
       .filter(({ shard }) => shards.has(shard))
       .map(({ shard, index }): LogPosition => [shard, index]);
     if (participants.length === 0) return null;
-    const manifest = shards.size > 1 ? { startedMs: 0, parts: this.#written } : undefined;
+    const manifest = shards.size > 1 ? { parts: this.#written, startedMs: 0 } : undefined;
     const decision = { succeeded: this.#branches, revision: this.#revision, participants, manifest };
     if (manifest !== undefined) history.append({ kind: 'committed', txn: { ...decision, id } });
     // Any served slot keeps the home from retiring while it has the decision.
