@@ -300,7 +300,7 @@ inline txnCommit(able) {
           answer(failure(votedValue))
        :: else ->
           /* The participant has evaluated its part on the value that it had locked, whatever other members do. */
-          if :: evaluated -> busy = votedValue :: else fi;
+          if :: evaluated && vote[m] == admitted && lockedMember(P, m) != 0 -> busy = votedValue :: else fi;
           evaluate(chosen[m]);
 #ifndef NO_EARLIER_WRITES
           if :: chosen[m] -> busy = appended(busy, r) :: else fi
