@@ -341,7 +341,7 @@ export const DIRECTED_MUTANTS: readonly TestedMutant[] = [
     file: 'src/kv/storage/store/txn/lock-command.ts',
     find: 'changesLog(state, part) ?',
     replace: 'false ?',
-    test: ['test/integration/logs/protection.test.ts', 'refuses every write to a counter, to an entry'],
+    test: ['test/kv/storage/store/txn/shared-commit.test.ts', 'leaves a write to a log'],
   },
   {
     name: 'log-read-skips-gap',

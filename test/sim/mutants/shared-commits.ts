@@ -35,6 +35,14 @@ export const SHARED_COMMIT_MUTANTS: readonly TestedMutant[] = [
     test: ['test/integration/txn/sharing.slow.test.ts', 'their own results and revisions'],
   },
   {
+    name: 'vote-hides-lock',
+    property: 'the home of a shared commit refuses a write to a held lock on another shard',
+    file: 'src/kv/storage/store/txn/lock-command.ts',
+    find: 'return isLock ?',
+    replace: 'return false ?',
+    test: ['test/kv/storage/store/txn/shared-commit.test.ts', 'refuses a write to a held lock'],
+  },
+  {
     name: 'vote-ignores-shift',
     property: 'a shard evaluates the expiry times that it will write',
     file: 'src/kv/storage/store/txn/lock-command.ts',

@@ -272,14 +272,6 @@ export const SIMULATED_MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'broke the lock',
   },
   {
-    name: 'vote-hides-lock',
-    property: 'the home of a shared commit refuses a write to a held lock on another shard',
-    file: 'src/kv/storage/store/txn/lock-command.ts',
-    find: 'return isLock ?',
-    replace: 'return false ?',
-    caughtBy: 'broke the lock',
-  },
-  {
     name: 'release-deletes-successor',
     property: 'a release leaves the lock of another lease alone',
     file: 'src/kv/storage/store/commands/lock-commands.ts',

@@ -13,6 +13,7 @@ import {
   decodeEvents,
   decodeResult,
   encodeResult,
+  type KvCommand,
   LOCKED,
   type MemberParts,
   NO_SHIFT,
@@ -23,7 +24,7 @@ import { shiftPart } from '../../../../../src/kv/storage/store/txn/members.ts';
 import { LEVEL_3, LEVEL_5, LEVEL_6, slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.ts';
 import { del, EVERYTHING, idempotencyOf, part, put } from '../support/commands.ts';
 import type { Machine } from '../support/machine.ts';
-import { get, recordOf, shardWith } from '../support/transactions.ts';
+import { acquire, get, recordOf, shardWith } from '../support/transactions.ts';
 
 const id = { home: 1, index: 2, serial: 0 };
 const ANCHOR = Buffer.from('a');
@@ -170,6 +171,20 @@ it('passes a vote with evaluations to a peer, and into the log of a home at leve
   const commit = { ...COMMIT, parts: [part([del('a'), del('b')])], votes: [{ ...result.vote!, shard: 2 }] };
   expect(await (await shardWith(HOME_SLOTS, LEVEL_5)).run(commit)).toMatchObject({ kind: 'malformed' });
   expect(await home.run(commit)).toMatchObject({ results: [{ results: [{ shard: 's1' }, { shard: 's2' }] }] });
+});
+
+it('leaves a write to a log to a solo commit, since the records of a shared key do not show the log', async () => {
+  await start();
+  await other.run({ ...put('{b}log', 'entry'), kind: 'append', timeMs: 1 });
+  expect((await lock([part([get('{b}log')]), part([put('{b}log', '9')])])).kinds).toEqual(['admitted', 'too_large']);
+});
+
+it.for([1, 2])('refuses a write to a held lock on another shard, with %i members', async (members) => {
+  await start();
+  await other.run(acquire('b', 'x') as KvCommand);
+  const { vote } = await lock(Array(members).fill(part([del('b')])));
+  const outcome = await home.run({ ...COMMIT, parts: Array(members).fill(part([del('a'), del('b')])), votes: [vote] });
+  expect(outcome).toMatchObject({ results: Array(members).fill({ code: 'lock_held' }), decision: null });
 });
 
 it('votes with a record instead of many copies of its value', async () => {
