@@ -63,9 +63,11 @@ export function* admittedSteps(state: StoreState, part: TxnPart, keys: readonly 
 /** Loads the rows of a command that calls `admit` on its `neededPart`. */
 export const partLoading = {
   reads(state: StoreState, { part }: { readonly part: TxnPart }): Buffer[] {
-    const rows = admittedRows(state, part);
-    const maxRows = part.limitsStoredBytes ? ROWS_PER_LOAD : rows.length;
-    return nextStep(rows, 0, hasGets(part) ? state.mayBeLarge : undefined, maxRows);
+    const maxRows = part.limitsStoredBytes ? ROWS_PER_LOAD : Infinity;
+    if (!hasGets(part)) return nextStep(admittedRows(state, part), 0, undefined, maxRows);
+    // `load` reads in the order of the request, and may stop early. Rows in any other order might not be needed.
+    const named = [...part.compare, ...part.success, ...part.failure].map(lockKeyOf);
+    return nextStep(admittedRows(state, part, named), 0, state.mayBeLarge, maxRows);
   },
   load(state: StoreState, { part }: { readonly part: TxnPart }, pins: RowPins): Promise<void> | null {
     if (!part.limitsStoredBytes && state.rows.loader!.pin(admittedRows(state, part))) return null;
