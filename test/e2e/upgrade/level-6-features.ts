@@ -1,5 +1,6 @@
 /** The features of level 6, which must be off beside nodes of the previous release, and work after finalizing. */
 import { expect } from 'vitest';
+import { jsonOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.ts';
 import type { QuorateClient } from '../../../src/kv/client/index.ts';
 import type { LocalCluster } from '../support/local-cluster.ts';
 import { connectTo, type Mixed } from './plans.ts';
@@ -26,8 +27,8 @@ async function ignoresDuplicate(client: QuorateClient, url: string): Promise<boo
   for (const value of ['old', 'new']) {
     await client.put('duplicate/k', value);
     const headers = { 'Idempotency-Key': 'twice' };
-    const response = await fetch(`${url}/v1/kv?prefix=duplicate/`, { method: 'DELETE', headers });
-    expect(await response.json()).toEqual({ deleted: 1, more: false });
+    const response = await rawRequest(url, '/v1/kv?prefix=duplicate/', { method: 'DELETE', headers });
+    expect(jsonOf(response)).toEqual({ deleted: 1, more: false });
   }
   return (await client.delete('duplicate/k')) !== null;
 }
