@@ -2,10 +2,11 @@
  * Writes an audit record for each key that a request changes under a prefix of the setting `audit_writes`. The node
  * that received the request does so, because no other node has the caller's identity. See docs/design/access-control.md.
  */
+
 import { asBuffer } from '../../raft/byte-reader.ts';
 import type { CopyCommand, SpliceCommand } from '../api/data/keys.ts';
 import { entryKey } from '../api/data/log-keys.ts';
-import { FINGERPRINT_BYTES } from '../api/format/idempotency-codec.ts';
+import { newIdempotency } from '../api/data/own-idempotency.ts';
 import type {
   ApiError,
   AuditedOperation,
@@ -190,8 +191,7 @@ export class WriteAudit {
    */
   #withExactOutcome(write: KvRequest & AuditedCommand, { isRepeatable }: RequestContext): KvRequest {
     if (!isRepeatable || write.idempotency !== null || !this.#covers(write.key)) return write;
-    const key = this.#options.randomBytes(12).toString('hex');
-    return { ...write, idempotency: { key, fingerprint: new Uint8Array(FINGERPRINT_BYTES) } };
+    return { ...write, idempotency: newIdempotency(this.#options.randomBytes) };
   }
 
   /** Adds auditing to the function that runs transactions. */

@@ -12,6 +12,8 @@ const ESCAPED: readonly string[] = Array.from({ length: 256 }, (_, byte) => {
   return /[A-Za-z0-9\-._~]/.test(character) ? character : `%${byte.toString(16).toUpperCase().padStart(2, '0')}`;
 });
 
+const NOT_IN_PATH = /[^A-Za-z0-9\-._~/]/g;
+
 /** Percent-encodes bytes for a query string. */
 export function encodeBytes(bytes: Uint8Array): string {
   let text = '';
@@ -49,9 +51,8 @@ const base64url = (bytes: Uint8Array): string =>
   Buffer.from(bytes).toString('base64').replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
 
 /** Returns the path after `/v1/kv/`, and whether it needs `enc=b64url`. */
-export function encodeKeyPath(key: Uint8Array): { readonly path: string; readonly base64url: boolean } {
+export function encodeKeyPath(key: Buffer): { readonly path: string; readonly base64url: boolean } {
   if (collapses(key) || key.some(isUnsafeDecoded)) return { path: base64url(key), base64url: true };
-  let path = '';
-  for (const byte of key) path += byte === SLASH ? '/' : ESCAPED[byte];
+  const path = key.toString('latin1').replace(NOT_IN_PATH, (character) => ESCAPED[character.charCodeAt(0)]!);
   return { path, base64url: false };
 }

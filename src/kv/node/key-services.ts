@@ -142,7 +142,11 @@ export class KeyServices {
     this.#logWaits = new LogWaits({ clock, watches, failed: context.failed });
     const list: KvService['list'] = (request, context) => timed(lists.list(request, context), hasResult);
     const batch: KvService['batch'] = (requests, context) =>
-      runBatch({ clock, rpc, executor, router: { execute }, shardOf }, requests, context);
+      runBatch(
+        { clock, router: { execute, newBatch: (context) => this.router.newBatch(context) }, shardOf },
+        requests,
+        context,
+      );
     const deletions: DeleteRangeOptions = {
       clock,
       list,

@@ -33,6 +33,26 @@ test('sends a lone call at once, and a burst as one batch per shard', () =>
     expect(pathsOf(tap)).toEqual(Array(4).fill('/v1/batch'));
   }));
 
+test('gives the writes of a batch one idempotency key, and keeps it for their retries', () =>
+  simulate(async ({ client, tap }) => {
+    const keys = keysNamed('{t}', 10);
+    await putAll(client, keys.slice(0, 1));
+    tap.sent.length = 0;
+    let isLost = false;
+    tap.intercept = (request, forward) => {
+      if (isLost) return forward();
+      isLost = true;
+      return loseResponse(request, forward);
+    };
+    const own = client.incr('{t}own', 1, { idempotencyKey: 'own' });
+    const sums = await Promise.all([own, ...keys.map((key) => client.incr(`${key}/n`))]);
+    expect(sums.map(({ value }) => value)).toEqual(Array(11).fill(1n));
+    const [first, ...retries] = tap.sent.filter(({ method }) => method === 'POST');
+    const used = JSON.parse(`${first!.body}`).ops.map((op: { idempotency_key: string }) => op.idempotency_key);
+    expect(used).toEqual(['own', ...Array(10).fill(used[1])]);
+    expect(retries.map(({ headers }) => headers['Idempotency-Key']).sort()).toEqual(used.sort());
+  }));
+
 test.each([true, false])('coalesces the first burst of a new client with direct: %s', { tags: 'slow' }, (direct) =>
   simulate(async ({ cluster }) => {
     const tap = new TappedClient(cluster, { direct, endpoints: ['http://n2'] });

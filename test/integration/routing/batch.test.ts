@@ -2,6 +2,7 @@
 
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import type { BatchOp, OpResult } from '../../../src/kv/api/index.ts';
+import { DiskSpaceGuard } from '../../../src/kv/cluster/capacity/disk-space-guard.ts';
 import { Rpc } from '../../../src/kv/cluster/rpc/rpc.ts';
 import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.ts';
 import { KvStateMachine } from '../../../src/kv/storage/store/index.ts';
@@ -13,7 +14,7 @@ import { requestedMethod } from '../../support/transport/rpc-frames.ts';
 import { batch, call, followerOf, moveKey } from './http-calls.ts';
 
 const MIB = 1_048_576;
-const KEY_METHODS: readonly number[] = [Method.Write, Method.Get, Method.WriteBundle, Method.GetBundle];
+const KEY_METHODS: readonly number[] = [Method.Write, Method.Get, Method.GetBundle];
 
 const keys = (count: number, prefix = 'k'): string[] => Array.from({ length: count }, (_, i) => `${prefix}${i}`);
 const put = (key: string): BatchOp => ({ op: 'put', key, value: key });
@@ -48,7 +49,7 @@ describe('a batch', () => {
     });
     expect(statuses(await batch(cluster, 'n4', keys(200).map(put)))).toEqual(Array(200).fill(201));
     expect(values(await batch(cluster, 'n4', keys(200).map(get)))).toEqual(keys(200));
-    expect(forwards()).toEqual([Method.WriteBundle, Method.WriteBundle, Method.GetBundle, Method.GetBundle]);
+    expect(forwards()).toEqual([Method.Write, Method.Write, Method.GetBundle, Method.GetBundle]);
     expect(appends).toEqual([1, 1, 1, 1]);
   });
 
@@ -66,7 +67,7 @@ describe('a batch', () => {
   it('resends only the rejected operations when a move splits it', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     const at = followerOf(cluster, 1);
-    cluster.network.delayRpc((frame) => requestedMethod(frame) === Method.WriteBundle, 5_000);
+    cluster.network.delayRpc((frame) => requestedMethod(frame) === Method.Write, 5_000);
     const forwards = spyOnForwards();
     // Both keys start on s1.
     const requests = ['b', 'c'].map((key) => {
@@ -75,7 +76,7 @@ describe('a batch', () => {
     });
     const outcomes = cluster.node(at).kv.batch(requests, { timeoutMs: 8_000, noForward: false, requestId: 'test' });
     await moveKey(cluster, 'b', 's2');
-    expect(forwards()).toEqual([Method.WriteBundle]);
+    expect(forwards()).toEqual([Method.Write]);
     expect(await cluster.settle(outcomes)).toMatchObject([{ shard: 's2' }, { shard: 's1' }]);
     expect(values(await batch(cluster, at, [get('b'), get('c')]))).toEqual(['1', '1']);
   });
@@ -86,13 +87,39 @@ describe('a batch', () => {
     await cluster.put(at, 'a', '0');
     const { call: send } = Rpc.prototype;
     const spy = vi.spyOn(Rpc.prototype, 'call').mockImplementation(function (this: Rpc, to, method, body, ms, done) {
-      if (method !== Method.WriteBundle) return send.call(this, to, method, body, ms, done);
+      if (method !== Method.Write) return send.call(this, to, method, body, ms, done);
       spy.mockRestore();
       send.call(this, to, method, body, ms, () => done({ kind: 'lost' }));
     });
     const results = await batch(cluster, at, [incr('a'), incr('a'), { op: 'incr', key: 'b', idempotency_key: 'i' }]);
     expect(statuses(results)).toEqual([504, 503, 200]);
     expect(values(await batch(cluster, at, [get('a'), get('b')]))).toEqual(['1', '1']);
+  });
+
+  it('is retried as a whole after a lost reply', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+    const at = followerOf(cluster, 1);
+    await cluster.put(at, 'a', '0');
+    const { call: send } = Rpc.prototype;
+    let attempts = 0;
+    vi.spyOn(Rpc.prototype, 'call').mockImplementation(function (this: Rpc, to, method, body, ms, done) {
+      const isLost = method === Method.Write && attempts++ === 0;
+      send.call(this, to, method, body, ms, isLost ? () => done({ kind: 'lost' }) : done);
+    });
+    const results = await batch(
+      cluster,
+      at,
+      keys(50).map((key) => ({ op: 'incr', key, idempotency_key: 'i' })),
+    );
+    expect([values(results), attempts]).toEqual([Array(50).fill('1'), 2]);
+  });
+
+  it('lets its deletions pass a shard that accepts no new data', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+    await cluster.put('n1', 'a', '0');
+    vi.spyOn(DiskSpaceGuard.prototype, 'mayAppend').mockReturnValue(false);
+    const results = await batch(cluster, 'n1', [put('b'), { op: 'delete', key: 'a' }], '?timeout=500ms');
+    expect(results).toMatchObject([{ error: { reason: 'disk_full' } }, { deleted: true }]);
   });
 
   it('stops reading at 4 MiB, locally and on a peer, and still writes', { tags: 'slow' }, async () => {
@@ -119,8 +146,8 @@ describe('a batch', () => {
       keys(30).map((key) => ({ op: 'touch', key, ttl: '1h' })),
     );
     expect(results.map(({ version }) => version)).toEqual(Array(30).fill(2));
-    // Seven touches share an entry, and each entry has a round of its own.
-    expect(new Set(endRound.mock.calls.map(([{ index }]) => index - before))).toEqual(new Set([1, 2, 3, 4, 5]));
+    // Eight touches share an entry, and each entry has a round of its own.
+    expect(new Set(endRound.mock.calls.map(([{ index }]) => index - before))).toEqual(new Set([1, 2, 3, 4]));
   });
 
   it('lets other writes pass while it works through large values', { tags: 'slow' }, async () => {

@@ -53,7 +53,7 @@ test('traces a batch through its bundle', { tags: 'slow' }, async () => {
   const { cluster, key, span, follower, paths } = await tracedCluster();
   const within = { timeoutMs: 8_000, noForward: false, requestId: 'test', span };
   await cluster.settle(cluster.node(follower).kv.batch([put(key, 'a'), get(key)], within));
-  expect(paths()).toEqual(['request > forward WriteBundle > serve WriteBundle > raft commit']);
+  expect(paths()).toEqual(['request > forward Write > serve Write > raft commit']);
 });
 
 test('traces the steps of a migration', { tags: 'slow' }, async () => {

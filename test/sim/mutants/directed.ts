@@ -162,6 +162,14 @@ export const DIRECTED_MUTANTS: readonly TestedMutant[] = [
     test: ['test/kv/cluster/membership/replica-reconciler.test.ts', 'a shard that is split off blank'],
   },
   {
+    name: 'pack-revived-by-return',
+    property: 'a packed record of a slot that has left does not count again when the slot returns',
+    file: 'src/kv/storage/store/state/store-state.ts',
+    find: 'if (this.level >= LEVEL_6) this.departures.add(this.rows, slots);',
+    replace: '',
+    test: ['test/kv/storage/store/state/packs.test.ts', 'follow a slot to another shard and back'],
+  },
+  {
     name: 'resumed-copy-skips-keys',
     property: 'a copy resumes at the first record that it has not sent',
     file: 'src/kv/storage/store/migration/record-export.ts',

@@ -172,12 +172,37 @@ export const SIMULATED_MUTANTS: readonly SimulatedMutant[] = [
 
   // Batches and session reads
   {
-    name: 'lost-bundle-resent',
+    name: 'lost-batch-resent',
     property: 'a batch resends only operations that were rejected or have an idempotency key',
-    file: 'src/kv/data/routing/bundle.ts',
-    find: 'replies === null ? result :',
-    replace: "replies === null ? { kind: 'unsent' } :",
+    file: 'src/kv/data/routing/operation.ts',
+    find: 'return request.isIdempotent;',
+    replace: 'return true;',
     faults: ['loss', 'reset'],
+    seconds: 30,
+  },
+  {
+    name: 'pack-left-behind-in-move',
+    property: 'the idempotency records in a pack move with their slots',
+    file: 'src/kv/storage/store/migration/record-export.ts',
+    find: ', ...packRanges(state, slots)',
+    replace: '',
+    faults: ['slot_moves'],
+  },
+  {
+    name: 'pack-left-behind-in-split',
+    property: 'the new shard of a split has the packs of its source',
+    file: 'src/kv/storage/store/migration/split-fork.ts',
+    find: '  Table.Pack,',
+    replace: '',
+    faults: ['splits'],
+  },
+  {
+    name: 'pack-not-searched',
+    property: 'a write that is retried outside of its batch takes effect once',
+    file: 'src/kv/storage/store/state/record-table.ts',
+    find: 'mayBePacked = true',
+    replace: 'mayBePacked = false',
+    faults: [],
     seconds: 30,
   },
   {
@@ -455,9 +480,9 @@ export const SIMULATED_MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'batch-results-swapped',
     property: 'each write of a batch gets its own result',
-    file: 'src/kv/cluster/executor/joined-writes.ts',
-    find: '? result.results :',
-    replace: '? result.results.toReversed() :',
+    file: 'src/kv/data/routing/joined-writes.ts',
+    find: 'results.forEach(',
+    replace: 'results.toReversed().forEach(',
   },
   {
     name: 'shard-clock-goes-back',

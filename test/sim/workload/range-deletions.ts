@@ -2,49 +2,34 @@
  * A client that deletes prefixes, and sends each request several times with one idempotency key. It checks that a
  * completed deletion leaves no older key, and that no duplicate deletes a key that was written after the response.
  */
-import type { OpResult } from '../../../src/kv/api/index.ts';
-import type { SeededRandom } from '../../../src/seeded-random.ts';
 import { LEVEL_6 } from '../../../src/shardctrl/index.ts';
-import type { SimScheduler } from '../../support/clock.ts';
-import type { SimHttp } from '../../support/sim-http.ts';
+import { type PlainOptions, PlainWorkload } from './plain-workload.ts';
 
-interface Options {
-  readonly scheduler: SimScheduler;
-  readonly http: SimHttp;
-  readonly endpoints: readonly string[];
-  readonly random: SeededRandom;
-  readonly failed: (what: string) => void;
-}
-
-export class RangeDeletions {
-  readonly #options: Options;
-  /** 1 while a round of requests is in flight. */
-  open = 0;
-
-  constructor(options: Options) {
-    this.#options = { ...options, random: options.random.fork('range deletions') };
+export class RangeDeletions extends PlainWorkload {
+  constructor(options: PlainOptions) {
+    super('range deletions', options);
   }
 
   async run(isRunning: () => boolean): Promise<void> {
-    const { random } = this.#options;
+    const { random } = this.options;
     // A node that has yet to learn of this level runs a duplicate as if it had just been sent.
-    const upgrade = await this.#send<{ level: number }>('GET', '/v1/admin/upgrade', {});
+    const upgrade = await this.send<{ level: number }>('GET', '/v1/admin/upgrade', {});
     const hasDuplicates = upgrade !== null && upgrade.level >= LEVEL_6;
     for (let round = 1; isRunning(); round++) {
       this.open = 1;
       await this.#round(random.chance(0.3) ? `{range/${round}}` : `range/${round}/`, hasDuplicates);
       this.open = 0;
-      await this.#sleep(random.between(0, 6_000));
+      await this.sleep(random.between(0, 6_000));
     }
   }
 
   async #round(prefix: string, hasDuplicates: boolean): Promise<void> {
-    const { random, failed } = this.#options;
+    const { random, failed } = this.options;
     const keys = Array.from({ length: random.int(1, 8) }, (_, i) => `${prefix}${i}`);
     const old = await this.#put(keys, 'old');
     const target = `/v1/kv?prefix=${encodeURIComponent(prefix)}&timeout=1500ms`;
-    const remove = () => this.#send<{ more: boolean }>('DELETE', target, { idempotencyKey: prefix });
-    const racing = hasDuplicates && this.#sleep(random.between(0, 20)).then(remove);
+    const remove = () => this.send<{ more: boolean }>('DELETE', target, { idempotencyKey: prefix });
+    const racing = hasDuplicates && this.sleep(random.between(0, 20)).then(remove);
     const response = await remove();
     if (response === null) return;
     const rewritten = await this.#put(
@@ -52,7 +37,7 @@ export class RangeDeletions {
       'new',
     );
     await Promise.all([racing, hasDuplicates && remove()]);
-    for (const { key, status, value } of await this.#batch(keys.map((key) => ({ op: 'get', key })))) {
+    for (const { key, status, value } of await this.batch(keys.map((key) => ({ op: 'get', key })))) {
       if (status === 404 && rewritten.includes(key)) failed(`range deletion: a duplicate deleted the newer ${key}`);
       if (value === 'old' && old.includes(key) && !response.more) failed(`range deletion: ${key} has survived`);
     }
@@ -60,36 +45,7 @@ export class RangeDeletions {
 
   /** Resolves to the keys that were certainly stored. */
   async #put(keys: readonly string[], value: string): Promise<string[]> {
-    const results = await this.#batch(keys.map((key) => ({ op: 'put', key, value })));
+    const results = await this.batch(keys.map((key) => ({ op: 'put', key, value })));
     return results.filter(({ status }) => status < 300).map(({ key }) => key);
-  }
-
-  async #batch(ops: readonly object[]): Promise<OpResult[]> {
-    if (ops.length === 0) return [];
-    const response = await this.#send<{ results: OpResult[] }>('POST', '/v1/batch?timeout=1500ms', { body: { ops } });
-    return response?.results ?? [];
-  }
-
-  /** Resolves to null unless the request succeeds. */
-  async #send<T>(
-    method: 'GET' | 'POST' | 'DELETE',
-    target: string,
-    { body, idempotencyKey }: { body?: object; idempotencyKey?: string },
-  ): Promise<T | null> {
-    const { http, endpoints, random } = this.#options;
-    const response = await http
-      .send({
-        method,
-        url: random.pick(endpoints) + target,
-        headers: idempotencyKey === undefined ? {} : { 'Idempotency-Key': idempotencyKey },
-        body: Buffer.from(JSON.stringify(body) ?? ''),
-        timeoutMs: 2_000,
-      })
-      .catch(() => null);
-    return response?.status === 200 ? JSON.parse(String(response.body)) : null;
-  }
-
-  #sleep(delayMs: number): Promise<void> {
-    return new Promise((resolve) => this.#options.scheduler.after(delayMs, resolve));
   }
 }

@@ -16,6 +16,7 @@ import { ChaosWorkloads } from './chaos-workloads.ts';
 import { Counters } from './counters.ts';
 import { RangeDeletions } from './range-deletions.ts';
 import type { RedisClients } from './redis-clients.ts';
+import { RetriedBatches } from './retried-batches.ts';
 
 export interface WorkloadOptions {
   readonly scheduler: SimScheduler;
@@ -116,12 +117,14 @@ export class Workload {
   #running = true;
   readonly #counters: Counters;
   readonly #rangeDeletions: RangeDeletions;
+  readonly #retriedBatches: RetriedBatches;
   #open = 0;
 
   constructor(options: WorkloadOptions) {
     this.#options = options;
     this.#counters = new Counters(options);
     this.#rangeDeletions = new RangeDeletions(options);
+    this.#retriedBatches = new RetriedBatches(options);
     this.#random = options.random.fork('workload');
     const random = this.#random;
     // Some share a slot, by their hash tag.
@@ -135,7 +138,7 @@ export class Workload {
   }
 
   get open(): number {
-    return this.#open + this.#counters.open + this.#rangeDeletions.open;
+    return this.#open + this.#counters.open + this.#rangeDeletions.open + this.#retriedBatches.open;
   }
 
   #client(name: string): QuorateClient {
@@ -179,6 +182,10 @@ export class Workload {
     watch(
       'range deletions',
       this.#rangeDeletions.run(() => this.#running),
+    );
+    watch(
+      'retried batches',
+      this.#retriedBatches.run(() => this.#running),
     );
     watch('expiry', this.#expire());
     watch('chaser', this.#raceReads());

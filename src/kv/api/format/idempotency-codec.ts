@@ -128,7 +128,7 @@ export function idempotencyFault(id: Uint8Array, row: Buffer): string | null {
   return null;
 }
 
-export const idempotencySlot = (row: Buffer): number => row.readUInt16LE(2);
+export const idempotencySlot = (row: Buffer, at = 0): number => row.readUInt16LE(at + 2);
 export const idempotencyExpires = (row: Buffer): number => row.readDoubleLE(EXPIRES_AT);
 
 export function sameFingerprint(row: Buffer, fingerprint: Uint8Array): boolean {

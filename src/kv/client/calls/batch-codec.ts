@@ -10,7 +10,7 @@ const NO_BODY = Buffer.alloc(0);
 export function batchCall(calls: readonly Call[]): Call {
   const { slot, safety } = calls[0]!;
   const query = calls.some((call) => call.isUnordered) ? ['ordered=false'] : [];
-  const ops = calls.map((call) => call.toOp!());
+  const ops = calls.map((call) => call.toOp!(call));
   return { method: 'POST', path: '/v1/batch', query, ...jsonBody({ ops }), slot, safety };
 }
 

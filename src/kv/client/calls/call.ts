@@ -38,7 +38,9 @@ export interface Call extends Pick<HttpRequest, 'method' | 'body' | 'stream'> {
   /** A node to skip in the first attempt. */
   readonly avoid?: string | null;
   /** Returns the call as an operation of a batch, if it may be coalesced. Requires `slot`. */
-  readonly toOp?: (() => BatchOp) | undefined;
+  readonly toOp?: ((call: Call) => BatchOp) | undefined;
+  /** The client has drawn the call's idempotency key, so it may replace the key until the call is first sent. */
+  readonly hasRandomKey?: boolean;
   /** The call may share a batch with other writes of its key, and such a batch runs them all at once. */
   readonly isUnordered?: boolean;
   /** For a batch: returns the attempt of one of its operations instead, if that operation should be retried. */
@@ -53,6 +55,8 @@ export interface CallResponse extends HttpResponse {
 export interface AttemptPlan extends Pick<HttpRequest, 'timeoutMs' | 'signal'> {
   /** The node of the previous attempt, or null for the first. */
   readonly avoid: string | null;
+  /** No attempt of the call has been made yet. */
+  readonly isFirst?: boolean;
   /** The node to use, instead of the directory's choice. */
   readonly base?: string | undefined;
   /** The cluster that the attempt is meant for, or null if no node has responded yet. */

@@ -67,9 +67,24 @@ function requestsFor(batch: readonly Waiting[]): Request[] {
       request = new Map();
       requests.push(request);
     }
-    request.set(key, [...(request.get(key) ?? []), waiting]);
+    if (!request.get(key)?.push(waiting)) request.set(key, [waiting]);
   }
   return requests;
+}
+
+/**
+ * Gives the writes of a request one idempotency key, so that the shard stores their records in one row. An idempotency
+ * key is scoped to the key being written, so each write can still be retried by itself. Unordered writes keep theirs,
+ * because several may have the same key.
+ */
+function shareIdempotencyKey(calls: readonly Waiting[]): void {
+  let shared: string | undefined;
+  for (const { call, plan } of calls) {
+    if (!call.hasRandomKey || !plan.isFirst || call.isUnordered) continue;
+    const headers = call.headers as Record<string, string>;
+    shared ??= headers['Idempotency-Key']!;
+    headers['Idempotency-Key'] = shared;
+  }
 }
 
 /** Returns a signal that aborts once every call is aborted, so that a batch ends as a single request would. */
@@ -208,6 +223,7 @@ export class Coalescer {
     const operations = [...request.values()];
     const all = operations.flat();
     if (all.length === 1) return this.#sendAlone(all[0]!);
+    shareIdempotencyKey(all);
     const timeoutMs = Math.min(...all.map((waiting) => this.#remainingMs(waiting)));
     const { cluster, authorization, connectMs, trace } = all[0]!.plan;
     const { signal, unsubscribe } = whenAllAborted(all);

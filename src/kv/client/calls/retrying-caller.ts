@@ -201,6 +201,7 @@ export class RetryingCaller {
       const plan = {
         authorization: credentials.authorization(owner),
         avoid: state.avoid,
+        isFirst: state.attempts === 0 && uncertain === null,
         base,
         cluster: identity.id,
         signal,

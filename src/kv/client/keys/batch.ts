@@ -161,7 +161,11 @@ export async function runBatch(calls: KeyCalls, ops: readonly BatchOperation[], 
     const byKey = new Map<string, Step[]>();
     for (const step of steps.slice(start, start + WINDOW))
       if (!byKey.get(step.key)?.push(step)) byKey.set(step.key, [step]);
-    await Promise.all([...byKey.values()].map((own) => runInOrder(calls, own, results)));
+    const run = (own: readonly Step[]): Promise<unknown> =>
+      own.length > 1
+        ? runInOrder(calls, own, results)
+        : settle(own[0]!).then((result) => (results[own[0]!.position] = result));
+    await Promise.all(Array.from(byKey.values(), run));
     options.signal?.throwIfAborted();
   }
   if (copies.size === 0) return results;

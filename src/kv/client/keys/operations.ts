@@ -4,7 +4,7 @@ import { boundsFault, type CounterBounds, isBounded, isInt64 } from '../../api/d
 import { expiryTimeFault } from '../../api/data/expiry-time.ts';
 import { logNameFault } from '../../api/data/log-keys.ts';
 import { OP_METHODS } from '../../api/data/op-traits.ts';
-import type { Op, OpName } from '../../api/index.ts';
+import type { BatchOp, Op, OpName } from '../../api/index.ts';
 import { IDEMPOTENCY_KEY } from '../../api/limits/cluster-limits.ts';
 import { formatDuration } from '../../api/text/duration.ts';
 import {
@@ -146,12 +146,15 @@ export const operations = {
 
 export const keyJson = (key: Buffer) => ({ key: key.toString('base64'), key_encoding: 'base64' }) as const;
 
-export function operationJson(operation: Operation): Op {
+export const operationJson = (operation: Operation): Op => batchOpJson(operation) as Op;
+
+function batchOpJson(operation: Operation, ifMatch?: string, ifNoneMatch?: string, idempotencyKey?: string): BatchOp {
   const { op, key, value, contentType, ttl, expiresAtMs, lease, by, min, max } = operation;
   const encoding = value && 'base64';
   return {
     op,
-    ...keyJson(key),
+    key: key.toString('base64'),
+    key_encoding: 'base64',
     value: value?.toString('base64'),
     encoding,
     content_type: contentType,
@@ -162,7 +165,10 @@ export function operationJson(operation: Operation): Op {
     min: min?.toString(),
     max: max?.toString(),
     log_stamp: operation.logStamp,
-  } as Op;
+    if_match: ifMatch,
+    if_none_match: ifNoneMatch,
+    idempotency_key: idempotencyKey,
+  } as BatchOp;
 }
 
 /** Returns the given idempotency key, a new one, or undefined if it is disabled. */
@@ -227,9 +233,7 @@ export function writeCall(context: ClientContext, operation: Operation, options:
   if (idempotencyKey !== undefined) headers['Idempotency-Key'] = idempotencyKey;
   // Without a key, only a revision makes a retry safe: "exists" and "does not exist" can become true again.
   const safety = idempotencyKey !== undefined ? 'keyed' : bound ? 'guarded' : 'once';
-  const guards = { if_match: ifMatch, if_none_match: ifNoneMatch, idempotency_key: idempotencyKey };
-  // A put with a lease is a transaction that waits for others of that lease, and would hold up a whole batch.
-  const toOp = lease === undefined ? () => Object.assign(operationJson(operation), guards) : undefined;
+  const toOp: Call['toOp'] = (call) => batchOpJson(operation, ifMatch, ifNoneMatch, call.headers!['Idempotency-Key']);
   return {
     method,
     path,
@@ -240,7 +244,9 @@ export function writeCall(context: ClientContext, operation: Operation, options:
     lease,
     bound,
     safety,
-    toOp,
+    // A put with a lease is a transaction that waits for others of that lease, and would hold up a whole batch.
+    toOp: lease === undefined ? toOp : undefined,
+    hasRandomKey: idempotencyKey !== undefined && idempotencyKey !== options.idempotencyKey,
     isUnordered: op === 'append' || isBounded(operation),
   };
 }

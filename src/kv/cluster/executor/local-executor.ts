@@ -8,8 +8,10 @@ import type { ReadWaiter, Replica } from '../../../raft/index.ts';
 import type { WriteCommand } from '../../api/index.ts';
 import {
   awaitedKeysOf,
+  type BatchCommand,
   decodeCommand,
   decodeKeyWrite,
+  isBatch,
   isTxn,
   isWrite,
   type KvResult,
@@ -18,6 +20,7 @@ import {
   type LookupResult,
   lockKey,
   logTailsOf,
+  placesOf,
   type TxnPart,
 } from '../../storage/store/index.ts';
 import type { DiskSpaceGuard } from '../capacity/disk-space-guard.ts';
@@ -58,22 +61,27 @@ function resume(replica: Replica, waiter: KeyReadWaiter, ready: () => void): voi
   if (replica.halted || !readStateSync(replica, { ready })) waiter.rejected('no_replica');
 }
 
-/** Returns a waiter that also calls `action`, whatever the result. */
-function afterResult(waiter: KeyWriteWaiter, action: () => void): KeyWriteWaiter {
-  const then =
-    <A extends unknown[]>(complete: (...args: A) => void) =>
-    (...args: A): void => {
-      complete.apply(waiter, args);
-      action();
-    };
+/** Returns a waiter that also calls `action`, with the result if there is one. */
+function afterResult(waiter: KeyWriteWaiter, action: (result?: KvResult) => void): KeyWriteWaiter {
   return {
     span: waiter.span,
     deadlineMs: waiter.deadlineMs,
-    applied: then(waiter.applied),
-    rejected: then(waiter.rejected),
-    unknown: then(waiter.unknown),
+    applied(result) {
+      waiter.applied(result);
+      action(result);
+    },
+    rejected(reason) {
+      waiter.rejected(reason);
+      action();
+    },
+    unknown() {
+      waiter.unknown();
+      action();
+    },
   };
 }
+
+const wasExecuted = ({ kind }: KvResult): boolean => kind !== 'not_serving' && kind !== 'blocked';
 
 const keysOfWrite = (write: WriteCommand): LockKey[] => [lockKey(write.key), ...logTailsOf([write])];
 
@@ -84,8 +92,12 @@ function heldWriteOf({ group: shard }: Replica, bytes: Buffer): HeldWrite | null
   const { command } = decoded;
   if (isWrite(command))
     return { kind: 'write', shard, keys: keysOfWrite(command), idempotencyKey: command.idempotency?.key };
-  if (command.kind === 'delete_keys')
-    return { kind: 'write', shard, keys: command.writes.map(({ key }) => lockKey(key)) };
+  if ('writes' in command) {
+    const writes: readonly WriteCommand[] = command.writes;
+    const idempotencyKey = writes[0]?.idempotency?.key;
+    const isShared = writes.every(({ idempotency }) => idempotency?.key === idempotencyKey);
+    return { kind: 'write', shard, keys: writes.flatMap(keysOfWrite), ...(isShared && { idempotencyKey }) };
+  }
   if (command.kind !== 'txn') return null;
   return {
     kind: 'transaction',
@@ -108,7 +120,7 @@ export class LocalExecutor {
   }
 
   /**
-   * Executes a write or a transaction once its keys are unlocked. Completes the waiter once, possibly synchronously.
+   * Executes a batch, or a write or a transaction once its keys are unlocked. Completes the waiter once, possibly synchronously.
    * @param buffer whether `command` may be modified and kept in the log ('owned') or must be copied first ('shared')
    */
   write(replica: Replica, slot: number, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter): void {
@@ -125,6 +137,7 @@ export class LocalExecutor {
 
   #write(replica: Replica, slot: number, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter): void {
     if (!replica.isLeader) return waiter.rejected('not_leader');
+    if (isBatch(command)) return this.#writeBatch(replica, command, buffer, waiter);
     const machine = kvMachineOf(replica);
     // This only saves a log entry: the state machine checks ownership again when it applies the write.
     if (replica.isReadyLeader && !machine.serves(slot)) {
@@ -136,7 +149,7 @@ export class LocalExecutor {
     const write = queue.isIdle || !replica.isReadyLeader ? null : decodeKeyWrite(command);
     const keys = write && keysOfWrite(write);
     if (!keys?.some(({ name }) => queue.isLocked(name)))
-      return this.#proposer.propose(replica, command, buffer, waiter, slot);
+      return this.#proposer.propose(replica, command, buffer, waiter);
     // A single write takes no lock and so delays nobody. It goes ahead of all transactions.
     const proceed = (): void => this.#proposer.propose(replica, command, buffer, waiter);
     const giveUp = (): void => waiter.applied(LOCKED);
@@ -152,18 +165,31 @@ export class LocalExecutor {
     this.#options.coordinator.execute(replica, decoded.command.part, waiter);
   }
 
-  /**
-   * Calls `run`, and appends one log entry per shard for the writes that it passes to `write`. Each is still checked by
-   * itself. One that has to wait, such as for a lock, gets its own entry later.
-   */
-  together(run: () => void): void {
-    this.#proposer.together(run);
+  /** Waits for no slot or lock. The result tells which writes have met one, and the router sends those again singly. */
+  #writeBatch(replica: Replica, bytes: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter): void {
+    if (!this.#options.diskGuard.mayDelete()) return waiter.rejected('disk_full');
+    const decoded = decodeCommand(bytes);
+    if (!('command' in decoded)) return waiter.applied(decoded);
+    const command = decoded.command as BatchCommand;
+    const counting = afterResult(
+      waiter,
+      (result) => result?.kind === 'batched' && this.#countLoad(command, result.results),
+    );
+    this.#proposer.propose(replica, bytes, buffer, { ...counting, decoded: command });
+  }
+
+  #countLoad(command: BatchCommand, results: readonly KvResult[]): void {
+    const { load } = this.#options;
+    const { slots } = placesOf(command);
+    results.forEach((result, i) => {
+      if (wasExecuted(result) && load.countWrite(slots[i]!)) load.sampleKey(command.writes[i]!.key);
+    });
   }
 
   /** Counts a write as load. Call from `applied`, so that rejected attempts and their retries are not counted. */
   recordWrite(slot: number, command: Buffer, result: KvResult): void {
     const { load } = this.#options;
-    if (result.kind === 'not_serving' || result.kind === 'blocked' || isTxn(command) || !load.countWrite(slot)) return;
+    if (!wasExecuted(result) || isTxn(command) || isBatch(command) || !load.countWrite(slot)) return;
     const write = decodeKeyWrite(command);
     if (write !== null) load.sampleKey(write.key);
   }

@@ -2,13 +2,12 @@
  * The last step of every key write and transaction command on a shard's leader: checks that the command may still be
  * proposed, timestamps it and passes it to Raft. Callers have already waited for any locks.
  */
-import type { ProposalWaiter, Replica } from '../../../raft/index.ts';
+import type { ProposalRejection, ProposalWaiter, Replica } from '../../../raft/index.ts';
 import type { Span } from '../../api/telemetry/tracing.ts';
 import {
   addsData,
   hasExpiryTime,
   hasTtl,
-  isKeyWrite,
   type KvCommand,
   type KvResult,
   levelOf,
@@ -19,7 +18,8 @@ import type { DiskSpaceGuard } from '../capacity/disk-space-guard.ts';
 import type { Components } from '../components.ts';
 import { kvMachineOf } from '../replica/state-access.ts';
 import { withCommitSpan } from './commit-span.ts';
-import { type AdmittedWrite, proposeJoined, type StepProposer, type WriteRejection } from './joined-writes.ts';
+
+type WriteRejection = ProposalRejection | 'clock_unsynced' | 'late';
 
 /** Why a request was not executed. A rejected write was certainly not applied. */
 export type Rejection = WriteRejection | 'no_replica' | 'too_stale' | 'locked';
@@ -41,28 +41,18 @@ interface ProposerOptions extends Components<'clock' | 'proposalClockOf'> {
 
 export class Proposer {
   readonly #options: ProposerOptions;
-  /** The writes that `together` has collected so far. Null outside of it. */
-  #collected: Map<Replica, AdmittedWrite[]> | null = null;
-  readonly #steps: StepProposer;
 
   constructor(options: ProposerOptions) {
     this.#options = options;
-    this.#steps = {
-      clock: options.clock,
-      recheck: (replica, command, deadlineMs) => this.check(replica, command, deadlineMs),
-      append: (replica, entry, waiter) => this.#append(replica, entry, waiter),
-    };
   }
 
   /**
    * Checks the deadline, disk space and the clock, then timestamps and proposes a command. Completes the waiter
    * once, possibly synchronously.
    * @param buffer whether `command` may be modified and kept in the log ('owned') or must be copied first ('shared')
-   * @param slot the key's slot. Pass it to let the write share a log entry with other writes; see `together`.
    */
-  propose(replica: Replica, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter, slot?: number): void {
-    const { deadlineMs } = waiter;
-    const rejection = this.check(replica, command, deadlineMs);
+  propose(replica: Replica, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter): void {
+    const rejection = this.check(replica, command, waiter.deadlineMs);
     if (rejection !== null) return waiter.rejected(rejection);
     const traced = waiter.span === undefined ? waiter : withCommitSpan(waiter.span, replica, waiter);
     // An absolute expiry is converted from Unix time to cluster time here, because the leader has just checked that its
@@ -70,17 +60,8 @@ export class Proposer {
     // because later timestamps can jump ahead by that much, which would expire the key early.
     const { unixOffsetMs, ttlMarginMs } = this.#options.proposalClockOf(replica.group);
     const needsConversion = ttlMarginMs > 0 ? hasTtl(command) : hasExpiryTime(command);
-    const entry = needsConversion ? toClusterTime(command, unixOffsetMs, ttlMarginMs) : command;
-    if (this.#collected !== null && slot !== undefined && isKeyWrite(entry)) {
-      const writes = this.#collected.get(replica) ?? [];
-      const storedBytes = kvMachineOf(replica).averageBytes(slot);
-      if (writes.push({ command: entry, storedBytes, deadlineMs, waiter: traced }) === 1)
-        this.#collected.set(replica, writes);
-    } else if (needsConversion) {
-      this.#append(replica, entry, traced);
-    } else {
-      this.#append(replica, buffer === 'shared' ? Buffer.from(entry) : entry, traced, waiter.decoded);
-    }
+    if (needsConversion) this.#append(replica, toClusterTime(command, unixOffsetMs, ttlMarginMs), traced);
+    else this.#append(replica, buffer === 'shared' ? Buffer.from(command) : command, traced, waiter.decoded);
   }
 
   /** Returns why `propose` would reject the command now, or null. */
@@ -101,21 +82,5 @@ export class Proposer {
   #append(replica: Replica, entry: Buffer, waiter: ProposalWaiter, decoded?: KvCommand): void {
     setTimestamp(entry, this.#options.proposalClockOf(replica.group).next(kvMachineOf(replica).clockMs));
     replica.propose(entry, waiter, decoded);
-  }
-
-  /**
-   * Calls `run`, and collects the key writes that it proposes with a `slot`. The writes of each shard then share one
-   * log entry, or several if they are large. Each write is still checked by itself.
-   */
-  together(run: () => void): void {
-    if (this.#collected !== null) return run();
-    const collected = new Map<Replica, AdmittedWrite[]>();
-    this.#collected = collected;
-    try {
-      run();
-    } finally {
-      this.#collected = null;
-      for (const [replica, writes] of collected) proposeJoined(this.#steps, replica, writes);
-    }
   }
 }

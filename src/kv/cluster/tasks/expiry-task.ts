@@ -1,5 +1,5 @@
 /** Background work on expiring keys and idempotency records. */
-import type { ExpireCommand } from '../../storage/store/index.ts';
+import { type ExpireCommand, RECORDS_PER_PACK } from '../../storage/store/index.ts';
 import type { Throttle } from '../throttle/throttle.ts';
 import type { MaintenanceTask } from './shard-maintenance.ts';
 
@@ -34,18 +34,20 @@ export const expiryTask: MaintenanceTask = {
       const batch = await machine.nextExpireCommand(nowMs, limit);
       if (batch === null) return;
       const applied = await Promise.all(split(batch).map((command) => shard.propose(command)));
-      if (applied.includes(false) || batch.keys.length + batch.idempotency.length < limit) return;
+      const size = batch.keys.length + batch.idempotency.length + RECORDS_PER_PACK * (batch.packs?.length ?? 0);
+      if (applied.includes(false) || size < limit) return;
     }
   },
 };
 
-function split({ keys, idempotency }: ExpireCommand): ExpireCommand[] {
-  const commands: ExpireCommand[] = [];
-  for (let i = 0; i < keys.length; i += RECORDS_PER_COMMAND) {
-    commands.push({ kind: 'expire', keys: keys.slice(i, i + RECORDS_PER_COMMAND), idempotency: [] });
-  }
-  for (let i = 0; i < idempotency.length; i += RECORDS_PER_COMMAND) {
-    commands.push({ kind: 'expire', keys: [], idempotency: idempotency.slice(i, i + RECORDS_PER_COMMAND) });
-  }
-  return commands;
+const chunksOf = <T>(items: readonly T[], size: number): T[][] =>
+  Array.from({ length: Math.ceil(items.length / size) }, (_, i) => items.slice(i * size, (i + 1) * size));
+
+function split({ keys, idempotency, packs = [] }: ExpireCommand): ExpireCommand[] {
+  const empty: ExpireCommand = { kind: 'expire', keys: [], idempotency: [] };
+  return [
+    ...chunksOf(keys, RECORDS_PER_COMMAND).map((part) => ({ ...empty, keys: part })),
+    ...chunksOf(idempotency, RECORDS_PER_COMMAND).map((part) => ({ ...empty, idempotency: part })),
+    ...chunksOf(packs, RECORDS_PER_COMMAND / RECORDS_PER_PACK).map((part) => ({ ...empty, packs: part })),
+  ];
 }

@@ -5,11 +5,12 @@
  * An attempt can be delayed until after the response, and must then not delete a newer value. So each deletion names the
  * revision that was listed, which is cheaper than an idempotency key. See "Range deletion" in docs/design/routing.md.
  */
+
 import type { Clock } from '../../../raft/index.ts';
 import { LEVEL_6, shardName } from '../../../shardctrl/index.ts';
 import { ANY_REVISION } from '../../api/data/keys.ts';
 import { isRefusal, refusalError } from '../../api/data/op-traits.ts';
-import { FINGERPRINT_BYTES } from '../../api/format/idempotency-codec.ts';
+import { newIdempotency } from '../../api/data/own-idempotency.ts';
 import type {
   ApiError,
   Idempotency,
@@ -119,7 +120,7 @@ class Deletion {
   }
 
   async #deleteAnyRevision(items: readonly KeyRevision[]): Promise<void> {
-    const idempotency = this.#newIdempotency();
+    const idempotency = newIdempotency(this.#options.randomBytes);
     const requests = items.map(
       ({ key }) => ({ kind: 'delete', key, condition: { kind: 'none' }, idempotency }) as const,
     );
@@ -129,7 +130,7 @@ class Deletion {
   /** Reads the revisions again and deletes those, while other writes to the keys wait. */
   async #deleteReserved(items: readonly KeyRevision[], confirm: Confirm): Promise<void> {
     const { reserve, batch } = this.#options;
-    const idempotency = this.#newIdempotency();
+    const idempotency = newIdempotency(this.#options.randomBytes);
     const keys = items.map(({ key }) => key);
     const request = { keys, idempotencyKey: idempotency.key, durationMs: RESERVATION_MS, isOnAllShards: false };
     const reservation = await reserve(request, this.#context);
@@ -154,10 +155,6 @@ class Deletion {
     } finally {
       reservation.release();
     }
-  }
-
-  #newIdempotency(): Idempotency {
-    return { key: this.#options.randomBytes(12).toString('hex'), fingerprint: new Uint8Array(FINGERPRINT_BYTES) };
   }
 
   #settleAll(items: readonly KeyRevision[], outcomes: readonly KvOutcome[]): void {

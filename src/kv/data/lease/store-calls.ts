@@ -1,6 +1,7 @@
 /** The reads and writes from which leases and locks are built. All steps of a request share its deadline. */
+
 import type { Clock } from '../../../raft/index.ts';
-import { FINGERPRINT_BYTES } from '../../api/format/idempotency-codec.ts';
+import { newIdempotency } from '../../api/data/own-idempotency.ts';
 import type {
   Idempotency,
   KvOutcome,
@@ -68,9 +69,8 @@ export class StoreCalls {
     return { ...this.context, noForward: false, timeoutMs: this.deadline.limit(this.context.timeoutMs), ...more };
   }
 
-  /** Lets the router retry a write that must not take effect twice. */
   newIdempotency(): Idempotency {
-    return { key: this.#options.randomBytes(12).toString('hex'), fingerprint: new Uint8Array(FINGERPRINT_BYTES) };
+    return newIdempotency(this.#options.randomBytes);
   }
 
   execute(request: KvRequest, more?: Partial<RequestContext>): Promise<KvOutcome> {

@@ -30,8 +30,8 @@ export class Admission {
   readonly #limits: AdmissionLimits;
   readonly #shardCount: () => number;
   readonly #clients = new Map<string, ClientUsage>();
-  /** Total number of requests admitted. */
-  admitted = 0;
+  /** The operations of all clients that are in flight. */
+  active = 0;
 
   constructor(limits: AdmissionLimits, shardCount: () => number) {
     this.#limits = limits;
@@ -39,14 +39,14 @@ export class Admission {
   }
 
   /** Returns the rejection reason, or null if admitted. Call `leave` exactly once per admitted request. */
-  enter(client: string, shard: GroupId, bytes: number): string | null {
+  enter(client: string, shard: GroupId, bytes: number, operations = 1): string | null {
     const total = this.#clients.get(client) ?? { operations: 0, bytes: 0, byShard: new Map<GroupId, Usage>() };
     const usage = total.byShard.get(shard) ?? { operations: 0, bytes: 0 };
     const freeOperations = this.#limits.operations - total.operations;
     const freeBytes = this.#limits.bytes - total.bytes;
-    if (freeOperations <= 0) return `${total.operations} requests are in flight on this node`;
+    if (freeOperations < operations) return `${total.operations} requests are in flight on this node`;
     if (this.#shardCount() > 1) {
-      if (usage.operations >= freeOperations) {
+      if (usage.operations + operations > freeOperations) {
         return `${usage.operations} requests to shard ${shardName(shard)} are in flight on this node`;
       }
       if (bytes > 0 && usage.bytes + bytes > freeBytes) {
@@ -56,24 +56,26 @@ export class Admission {
     if (bytes > freeBytes) return `writes of ${total.bytes} bytes are in flight on this node`;
     if (total.operations === 0) this.#clients.set(client, total);
     if (usage.operations === 0) total.byShard.set(shard, usage);
-    add(usage, 1, bytes);
-    add(total, 1, bytes);
-    this.admitted++;
+    add(usage, operations, bytes);
+    add(total, operations, bytes);
+    this.active += operations;
     return null;
   }
 
-  leave(client: string, shard: GroupId, bytes: number): void {
+  leave(client: string, shard: GroupId, bytes: number, operations = 1): void {
     const total = this.#clients.get(client);
     const usage = total?.byShard.get(shard);
     if (total === undefined || usage === undefined || usage.operations <= 0)
       throw new Error(`invariant: no admitted request for shard ${shard}`);
-    add(usage, -1, -bytes);
-    add(total, -1, -bytes);
+    add(usage, -operations, -bytes);
+    add(total, -operations, -bytes);
+    this.active -= operations;
     if (total.operations === 0 && this.#clients.size > CLIENTS_KEPT) this.#clients.delete(client);
   }
 
   clear(): void {
     this.#clients.clear();
+    this.active = 0;
   }
 }
 

@@ -212,6 +212,12 @@ export class AttemptHandler implements AttemptOwner {
   onRejected(attempt: Attempt, reason: Rejection, retryNow: boolean): void {
     const { operation, shard } = attempt;
     if (operation.finished || !attempt.current) return;
+    // Deletions pass a full disk, and only some writes need a synchronized clock, so a batch is divided.
+    if (operation.request.kind === 'batch' && (reason === 'disk_full' || reason === 'clock_unsynced'))
+      return operation.reject(this.#options.maps.epoch, {
+        code: 'unavailable',
+        detail: `shard ${shardName(shard)} refused the batch (${reason})`,
+      });
     const kind = WAIT_REASONS.find((known) => known === reason) ?? 'no_leader';
     if (retryNow && kind === 'no_leader') {
       operation.inFlight = false;

@@ -1,22 +1,17 @@
 /**
- * Runs a batch as independent router operations, so that each is retried under the same rules as a single request.
- * By default, operations on one key run one after another. All others start together and share messages and log entries.
+ * Runs the operations of a batch, each with its own outcome. By default, operations on one key run one after another.
+ * All others start together, and share messages and log entries (see joined-writes.ts and bundle.ts).
  */
 import type { Clock } from '../../../raft/index.ts';
 import { ERRORS } from '../../api/errors.ts';
 import type { KvOutcome, KvRequest, KvService } from '../../api/index.ts';
 import { UNCOUNTED_BYTES, UNLIMITED } from '../../api/limits/allowance.ts';
-import type { LocalExecutor } from '../../cluster/executor/local-executor.ts';
-import type { Rpc } from '../../cluster/rpc/rpc.ts';
-import { BATCH_READ_BYTES, Bundler } from './bundle.ts';
-import type { SharedBatch } from './operation.ts';
+import { BATCH_READ_BYTES } from './bundle.ts';
 import type { Router } from './router.ts';
 
 interface BatchOptions {
   readonly clock: Pick<Clock, 'monotonicMs'>;
-  readonly router: Pick<Router, 'execute'>;
-  readonly rpc: Pick<Rpc, 'call'>;
-  readonly executor: Pick<LocalExecutor, 'together'>;
+  readonly router: Pick<Router, 'execute' | 'newBatch'>;
   readonly shardOf: KvService['shardOf'];
 }
 
@@ -55,13 +50,13 @@ function positionsByKey(requests: readonly KvRequest[]): number[][] {
 
 /** Resolves to one outcome per request, within the timeout of `context`. */
 export async function runBatch(
-  { clock, router, rpc, executor, shardOf }: BatchOptions,
+  { clock, router, shardOf }: BatchOptions,
   requests: readonly KvRequest[],
   context: Parameters<KvService['batch']>[1],
 ): Promise<KvOutcome[]> {
   const deadlineMs = clock.monotonicMs() + context.timeoutMs;
   const outcomes = requests.map(() => BLOCKED);
-  const batch: SharedBatch = { bundler: new Bundler(rpc, executor, context.span), overflow: null };
+  const batch = router.newBatch(context);
   // Batches queue for memory by their first key's shard, so that those for an unavailable shard delay no others.
   const values = (context.allowance ?? UNLIMITED).reservation(
     `batch values ${requests[0] && shardOf(requests[0].key)}`,

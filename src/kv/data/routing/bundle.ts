@@ -1,14 +1,12 @@
 /**
- * Carries the forwarded operations of a batch in one call per shard: one for its writes and one for its reads, whose
- * replies may be large. The writes become one log entry, as do those for a shard that this node leads. The parts
- * are ordinary requests and replies (see forward-codec.ts), each with its own outcome.
+ * Carries the forwarded reads of a batch in one call per shard. The parts are ordinary requests and replies (see
+ * forward-codec.ts), each with its own outcome. Nodes of release 0.7.0 send the writes of a batch in the same way.
  *
  *   request, reply := (length:u32le part)+
  */
 import type { GroupId, NodeId } from '../../../raft/index.ts';
 import { decodeParts, encodeParts } from '../../api/format/parts.ts';
 import type { Span } from '../../api/telemetry/tracing.ts';
-import type { LocalExecutor } from '../../cluster/executor/local-executor.ts';
 import type { CallResult, Handler, Reply, Rpc } from '../../cluster/rpc/rpc.ts';
 import { Method } from '../../cluster/rpc/typed-rpc.ts';
 import { UNKNOWN_REPLY } from './forward-codec.ts';
@@ -41,63 +39,40 @@ export function bundleHandler(
 interface ForwardedCall {
   readonly to: NodeId;
   readonly shard: GroupId;
-  /** `Write` or `Get`. */
-  readonly method: Method;
   readonly body: Buffer;
   readonly timeoutMs: number;
   readonly done: (result: CallResult) => void;
 }
 
-/** Collects the calls that one batch makes during the current event. They have the same deadline. */
+/** Collects the reads that one batch forwards during the current event. They have the same deadline. */
 export class Bundler {
   readonly #rpc: Pick<Rpc, 'call'>;
-  readonly #executor: Pick<LocalExecutor, 'together'>;
-  readonly #localWrites: (() => void)[] = [];
   readonly #span: Span | undefined;
   readonly #bundles = new Map<string, ForwardedCall[]>();
 
-  constructor(rpc: Pick<Rpc, 'call'>, executor: Pick<LocalExecutor, 'together'>, span?: Span) {
-    this.#executor = executor;
+  constructor(rpc: Pick<Rpc, 'call'>, span?: Span) {
     this.#rpc = rpc;
     this.#span = span;
   }
 
   add(call: ForwardedCall): void {
-    const { to, shard, method } = call;
-    this.#flushSoon();
-    const name = `${to} ${shard} ${method}`;
-    const bundle = this.#bundles.get(name);
-    if (bundle === undefined) this.#bundles.set(name, [call]);
-    else bundle.push(call);
-  }
-
-  /** @param write passes one write to the executor */
-  addLocal(write: () => void): void {
-    this.#flushSoon();
-    this.#localWrites.push(write);
-  }
-
-  #flushSoon(): void {
-    if (this.#bundles.size + this.#localWrites.length === 0) void Promise.resolve().then(() => this.#flush());
+    if (this.#bundles.size === 0) void Promise.resolve().then(() => this.#flush());
+    this.#bundles.getOrInsert(`${call.to} ${call.shard}`, []).push(call);
   }
 
   #flush(): void {
-    // A write can fail at once and add its retry, or the next operation on its key.
-    const [bundles, localWrites] = [[...this.#bundles.values()], this.#localWrites.splice(0)];
+    // A call can fail at once and add its retry.
+    const bundles = [...this.#bundles.values()];
     this.#bundles.clear();
-    this.#executor.together(() => {
-      for (const write of localWrites) write();
-    });
     for (const calls of bundles) {
-      const { to, method, timeoutMs } = calls[0]!;
-      const bundleMethod = method === Method.Write ? Method.WriteBundle : Method.GetBundle;
+      const { to, timeoutMs } = calls[0]!;
       const complete = (result: CallResult): void => {
         const replies = result.kind === 'reply' ? decodeParts(result.body) : null;
         for (const [i, { done }] of calls.entries()) {
           done(replies === null ? result : { kind: 'reply', body: replies[i] ?? UNKNOWN_REPLY });
         }
       };
-      this.#rpc.call(to, bundleMethod, encodeParts(calls.map(({ body }) => body)), timeoutMs, complete, this.#span);
+      this.#rpc.call(to, Method.GetBundle, encodeParts(calls.map(({ body }) => body)), timeoutMs, complete, this.#span);
     }
   }
 }

@@ -40,8 +40,7 @@ export function serveForwarded(options: ForwardServiceOptions): () => boolean {
   };
   options.rpc.handle(Method.Write, (_from, body, reply, span) => serveWrite(body, reply, span));
   options.rpc.handle(Method.Get, (_from, body, reply) => get(options, body, reply));
-  const writeBundle = bundleHandler(serveWrite);
-  options.rpc.handle(Method.WriteBundle, (...call) => options.executor.together(() => writeBundle(...call)));
+  options.rpc.handle(Method.WriteBundle, bundleHandler(serveWrite));
   options.rpc.handle(
     Method.GetBundle,
     bundleHandler((body, reply, _span, isFull) => get(options, body, reply, isFull)),

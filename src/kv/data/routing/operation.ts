@@ -16,6 +16,7 @@ import { MAX_STALENESS_MS } from '../../api/limits/cluster-limits.ts';
 import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.ts';
 import { addsData, type KvResult, type TxnPart } from '../../storage/store/index.ts';
 import type { Bundler } from './bundle.ts';
+import type { JoinedWrites } from './joined-writes.ts';
 
 /** A transaction, routed like a write to its anchor key. */
 export interface RoutedTxn {
@@ -31,11 +32,19 @@ interface RoutedCommand {
   readonly key: Buffer;
 }
 
+/** The writes of a batch to one shard, routed like a write to the first of their keys. */
+interface RoutedBatch {
+  readonly kind: 'batch';
+  readonly key: Buffer;
+  readonly writes: number;
+  readonly isIdempotent: boolean;
+}
+
 export type CommandOutcome =
   | { readonly kind: 'applied'; readonly result: KvResult; readonly shard: GroupId }
   | { readonly kind: 'failed'; readonly error: ApiError };
 
-export type RoutedRequest = KvRequest | RoutedTxn | RoutedCommand;
+export type RoutedRequest = KvRequest | RoutedTxn | RoutedCommand | RoutedBatch;
 export type Outcome = KvOutcome | TxnOutcome | CommandOutcome;
 
 /** Why an operation is waiting. Determines its error if the deadline passes. */
@@ -80,7 +89,8 @@ export function sessionIndexOf({ consistency }: ReadMode, { session }: RequestCo
 
 /** What the operations of one batch share. */
 export interface SharedBatch {
-  readonly bundler: Bundler;
+  readonly reads: Bundler;
+  readonly writes: Pick<JoinedWrites, 'add'>;
   /** The outcome of all further reads once the response is full; until then null. */
   overflow: KvOutcome | null;
 }
@@ -96,13 +106,13 @@ export class Operation {
   readonly request: RoutedRequest;
   readonly context: RequestContext;
   readonly slot: number;
-  readonly deadlineMs: number;
+  deadlineMs: number;
   /** The encoded write; null for a read. */
   readonly command: Buffer | null;
   readonly #done: (outcome: Outcome) => void;
   readonly #clock: Pick<Clock, 'monotonicMs' | 'wallMs'>;
   /** Offset between the wall and monotonic clocks when the request arrived. */
-  readonly #clockOffsetMs: number;
+  #clockOffsetMs: number;
   #latestWrite: WriteAttempt | null = null;
   /** Number of the current attempt, from 1. */
   attempt = 0;
@@ -117,6 +127,8 @@ export class Operation {
   /** The shard charged for admission, even if the slot migrates later. */
   admittedShard: GroupId = 0;
   batch: SharedBatch | undefined;
+  /** See `continueFrom`. */
+  isContinuation = false;
   finished = false;
   /** Called before the outcome is delivered. */
   onFinish: ((operation: Operation) => void) | null = null;
@@ -138,6 +150,20 @@ export class Operation {
     this.#done = done;
     this.#clock = clock;
     this.#clockOffsetMs = wallClockOffsetMs(clock);
+  }
+
+  /** Makes this operation the continuation of a part of `earlier`. Call it before the first attempt. */
+  continueFrom(earlier: Operation, mayBeApplied: boolean): void {
+    this.isContinuation = true;
+    this.deadlineMs = earlier.deadlineMs;
+    this.#clockOffsetMs = earlier.#clockOffsetMs;
+    this.shard = earlier.shard;
+    if (mayBeApplied) this.addWrite({ maybeApplied: true, previous: null });
+  }
+
+  /** How many key operations it counts as. */
+  get weight(): number {
+    return this.request.kind === 'batch' ? this.request.writes : 1;
   }
 
   /** On the monotonic clock. */
@@ -165,12 +191,14 @@ export class Operation {
 
   get valueBytes(): number {
     const { request } = this;
-    return request.kind === 'txn' || request.kind === 'command' ? this.command!.length : valueBytesOf(request);
+    const isCommand = request.kind === 'txn' || request.kind === 'command' || request.kind === 'batch';
+    return isCommand ? this.command!.length : valueBytesOf(request);
   }
 
   /** True for a read, or a write that has an idempotency key or is harmless to repeat. */
   get isIdempotent(): boolean {
     const { request } = this;
+    if (request.kind === 'batch') return request.isIdempotent;
     return (
       request.kind === 'get' ||
       request.kind === 'command' ||

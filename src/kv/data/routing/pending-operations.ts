@@ -40,6 +40,8 @@ export interface PendingOperationsOptions extends Components<'self' | 'clock' | 
 const clientOf = ({ context }: Operation): string => (context.allowance ?? UNLIMITED).client;
 
 export class PendingOperations {
+  /** Total number of key operations admitted. */
+  admitted = 0;
   readonly #options: PendingOperationsOptions;
   readonly #startAttempt: (operation: Operation) => void;
   readonly #stuckLockError: (operation: Operation) => ApiError | null;
@@ -66,20 +68,20 @@ export class PendingOperations {
   }
 
   get size(): number {
-    return this.#active.size;
-  }
-
-  /** Total number of requests admitted. */
-  get admitted(): number {
-    return this.#admission.admitted;
+    return this.#admission.active;
   }
 
   /** Starts the first attempt, or fails the operation if it is not admitted. */
   add(operation: Operation): void {
-    if (this.#closed) return operation.fail({ code: 'unavailable', detail: 'this node is shutting down' });
-    operation.admittedShard = this.#options.maps.ownerOf(operation.slot);
-    const rejection = this.#admission.enter(clientOf(operation), operation.admittedShard, operation.valueBytes);
-    if (rejection !== null) return operation.fail({ code: 'overloaded', detail: rejection });
+    const { maps } = this.#options;
+    if (this.#closed)
+      return operation.reject(maps.epoch, { code: 'unavailable', detail: 'this node is shutting down' });
+    if (operation.isContinuation && operation.context.isCancelled?.()) return this.#cancel(operation);
+    const shard = maps.ownerOf(operation.slot);
+    operation.admittedShard = shard;
+    const rejection = this.#admission.enter(clientOf(operation), shard, operation.valueBytes, operation.weight);
+    if (rejection !== null) return operation.reject(maps.epoch, { code: 'overloaded', detail: rejection });
+    if (!operation.isContinuation) this.admitted += operation.weight;
     this.#active.add(operation);
     operation.onFinish = this.#release;
     this.#sweeper ??= this.#options.clock.after(SWEEP_MS, () => this.#sweep());
@@ -108,7 +110,7 @@ export class PendingOperations {
 
   readonly #release = (operation: Operation): void => {
     if (this.#active.delete(operation))
-      this.#admission.leave(clientOf(operation), operation.admittedShard, operation.valueBytes);
+      this.#admission.leave(clientOf(operation), operation.admittedShard, operation.valueBytes, operation.weight);
     this.#waiting.delete(operation);
   };
 

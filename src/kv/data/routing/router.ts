@@ -4,6 +4,7 @@
  */
 
 import type { NodeId, Replica, ReplicaHost } from '../../../raft/index.ts';
+import { LEVEL_6 } from '../../../shardctrl/index.ts';
 import type { GetRequest, KvOutcome, KvRequest, RequestContext, TxnOutcome } from '../../api/index.ts';
 import type { ShardOutages } from '../../cluster/outages/shard-outages.ts';
 import type { StuckLock } from '../../cluster/outages/stuck-locks.ts';
@@ -26,7 +27,9 @@ import {
 import { AdaptiveTimeout } from './adaptive-timeout.ts';
 import { Attempt } from './attempt.ts';
 import { AttemptHandler, type AttemptHandlerOptions } from './attempt-handler.ts';
+import { Bundler } from './bundle.ts';
 import { encodeGetRequest, encodeWriteRequest } from './forward-codec.ts';
+import { JoinedWrites } from './joined-writes.ts';
 import { LeaderSearch } from './leader-search.ts';
 import {
   type CommandOutcome,
@@ -95,7 +98,16 @@ export class Router {
   }
 
   execute(request: KvRequest, context: RequestContext, done: (outcome: KvOutcome) => void, batch?: SharedBatch): void {
-    this.#admit(request, request.kind === 'get' ? null : encodeCommand(request, 0), context, done, batch);
+    if (request.kind === 'get') this.#admit(request, null, context, done, batch);
+    else if (batch === undefined) this.#admit(request, encodeCommand(request, 0), context, done);
+    else batch.writes.add(request, context, done);
+  }
+
+  /** Returns what the operations of one batch pass to `execute`. */
+  newBatch({ span }: RequestContext): SharedBatch {
+    const { rpc, clock, maps } = this.#options;
+    const writes = new JoinedWrites({ clock, maps, start: (operation) => this.#pending.add(operation) });
+    return { reads: new Bundler(rpc, span), writes, overflow: null };
   }
 
   transact(request: RoutedTxn, context: RequestContext, done: (outcome: TxnOutcome) => void): void {
@@ -172,7 +184,7 @@ export class Router {
 
   #stuckLocksOf({ request }: Operation): StuckLock[] {
     const { locks } = this.#options.outages;
-    if (request.kind === 'command') return [];
+    if (request.kind === 'command' || request.kind === 'batch') return [];
     if (request.kind === 'get') return request.consistency === 'stale' ? [] : locks.on([lockName(request.key)]);
     const tails = logTailsOf(request.kind === 'txn' ? appendsOf(request.part) : [request]);
     return [...locks.onWrites([...keysOfRequest(request), ...tails]), ...locks.inRanges(rangesOf(request))];
@@ -192,11 +204,12 @@ export class Router {
     if (leaders.leaderOf(shard) === self && replica?.isLeader === true) {
       // Only the first attempt owns the buffer: afterwards it may be in the log.
       const buffer = operation.attempt === 1 ? 'owned' : 'shared';
-      const { slot, command, batch } = operation;
       const attempt = this.#startAttempt(operation, self, replica);
-      if (batch === undefined) return executor.write(replica, slot, command!, buffer, attempt);
-      return batch.bundler.addLocal(() => executor.write(replica, slot, command!, buffer, attempt));
+      return executor.write(replica, operation.slot, operation.command!, buffer, attempt);
     }
+    // A leader of release 0.7.0 would propose a forwarded batch without checking its writes. They then go singly.
+    const tooNew = operation.request.kind === 'batch' ? maps.requireLevel(LEVEL_6, 'a batch') : null;
+    if (tooNew !== null) return operation.reject(maps.epoch, tooNew);
     if (operation.context.noForward) return this.#redirectOrWait(operation);
     const to = this.#search.target(shard, operation.attempt);
     if (to === null) return this.#pending.wait(operation, { kind: 'no_leader', shard });
@@ -268,7 +281,7 @@ export class Router {
     const timeoutMs = deadlineMs - attempt.sentMs + CALL_GRACE_MS;
     const done = (result: CallResult): void => this.#onCallResult(attempt, result);
     if (batch === undefined) this.#options.rpc.call(to, method, body, timeoutMs, done, attempt.span);
-    else batch.bundler.add({ to, shard, method, body, timeoutMs, done });
+    else batch.reads.add({ to, shard, body, timeoutMs, done });
   }
 
   #startAttempt(operation: Operation, to: NodeId, replica?: Replica): Attempt {

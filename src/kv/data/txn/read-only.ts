@@ -147,6 +147,8 @@ function confirmationOf({ slice, node, index, tallied }: Read) {
   return { shard: slice.shard, node, index, selection: selectionOf([slice]), slots };
 }
 
+const miscountedIn = (txn: TxnPart, parts: Parts) => () => miscountedSlot(txn, [...parts.values()]);
+
 const expiresBy = ({ expiresMs }: Read, timeMs: number): boolean => expiresMs !== 0 && expiresMs <= timeMs;
 
 const movingError = (shard: GroupId, slot: number, timeoutMs: number): ApiError => ({
@@ -174,7 +176,7 @@ export class ReadOnlyTransactions {
     const deadline = new Deadline(this.#snapshots.options.clock, context.timeoutMs, context.isCancelled);
     const txn = { ...request, idempotency: null, startedMs: 0 };
     const parts: Parts = new Map();
-    const error = await this.#read(context, () => this.#planParts(txn, parts), deadline, txn, parts);
+    const error = await this.#read(context, () => this.#planParts(txn, parts), deadline, miscountedIn(txn, parts));
     if (error !== null) return { kind: 'failed', error };
     const result = conclude(txn, [...parts.values()], []);
     // Without writes, the only possible failure is that the values exceed `MAX_TXN_RESULT_BYTES`.
@@ -210,7 +212,8 @@ export class ReadOnlyTransactions {
     };
     const parts: Parts = new Map();
     const plan = () => [...this.#planParts({ ...txn, success: [], failure: [] }, parts), ...this.#planKeys(keys)];
-    const error = (await txn.beforeLargeRead?.()) ?? (await this.#read(context, plan, deadline, txn, parts));
+    const error =
+      (await txn.beforeLargeRead?.()) ?? (await this.#read(context, plan, deadline, miscountedIn(txn, parts)));
     if (error !== null) return { kind: 'failed', error };
     if (allHold(txn, [...parts.values()]) === succeeded)
       return { kind: 'transacted', succeeded, results: names.map((name) => outcomes.get(name)!) };
@@ -312,17 +315,26 @@ export class ReadOnlyTransactions {
     context: RequestContext,
     plan: Reading['plan'],
     deadline: Deadline,
-    txn?: TxnPart,
-    parts?: Parts,
+    miscounted: Reading['miscounted'] = () => null,
   ): Promise<ApiError | null> {
     const { options } = this.#snapshots;
     const { clusterClock, maps } = options;
     const retry = new Retry(options, deadline, RETRY, context.span);
     const snapshot = new SnapshotRead(this.#snapshots, deadline, retry);
     const expiredByMs = clusterClock.isSynced ? clusterClock.nowMs() : 0;
-    const miscounted = (): number | null => (txn ? miscountedSlot(txn, [...parts!.values()]) : null);
-    const progress = { slices: [], kept: new Map(), unchanged: null };
-    const reading: Reading = { plan, miscounted, context, deadline, retry, snapshot, expiredByMs, ...progress };
+    const [slices, kept, unchanged] = [[], new Map(), null];
+    const reading: Reading = {
+      plan,
+      miscounted,
+      slices,
+      kept,
+      context,
+      deadline,
+      retry,
+      snapshot,
+      expiredByMs,
+      unchanged,
+    };
     let error: ApiError | undefined;
     try {
       for (let hasTime = true; hasTime;) {

@@ -14,7 +14,6 @@ import {
   Trait,
 } from './format/command-fields.ts';
 import type { Malformed } from './format/types.ts';
-import { writeHasExpiryTime, writeHasIdempotencyKey, writeHasTtl } from './format/write-codec.ts';
 import { type AnyDefinition, definitionOf, definitionOfTag, isWrite, type KvCommand } from './registry.ts';
 import { shiftOp, shiftPart } from './txn/members.ts';
 import { txn } from './txn/txn-command.ts';
@@ -47,7 +46,7 @@ export function decodeHeader(bytes: Buffer): AnyDefinition {
   if (bytes.length < COMMAND_HEAD_BYTES) throw new DecodeError('is truncated in its header');
   if (bytes[0] !== COMMAND_VERSION) throw new DecodeError(`has format ${bytes[0]}, expected ${COMMAND_VERSION}`);
   timestampOf(bytes);
-  const definition = traitsOf(bytes);
+  const definition = definitionIn(bytes);
   if (definition === undefined) throw new DecodeError(`has unknown kind ${bytes[TAG_AT]}`);
   return definition;
 }
@@ -63,7 +62,7 @@ export function decodeCommand(data: Uint8Array): TimestampedCommand | Malformed 
   }
 }
 
-const traitsOf = (command: Uint8Array): AnyDefinition | undefined => definitionOfTag(command[TAG_AT] ?? 0);
+const definitionIn = (command: Uint8Array): AnyDefinition | undefined => definitionOfTag(command[TAG_AT] ?? 0);
 
 /** The feature level that a command needs. A transaction needs that of every write in both of its branches. */
 export function levelOfCommand(command: KvCommand): number {
@@ -85,7 +84,7 @@ const hasInactiveExtension = (definition: AnyDefinition | undefined, activeLevel
 
 /** Returns the feature level that an encoded command needs, or `activeLevel` if that is enough. */
 export function levelOf(command: Uint8Array, activeLevel: number = FIRST_LEVEL): number {
-  const definition = traitsOf(command);
+  const definition = definitionIn(command);
   // Decoding is costly, and only needed while an upgrade that adds or extends a write has not been finalized.
   const needsDecoding = definition?.hasTraits
     ? (activeLevel < LEVEL_6 && hasTrait(command, Trait.IsOfMirror)) ||
@@ -96,41 +95,38 @@ export function levelOf(command: Uint8Array, activeLevel: number = FIRST_LEVEL):
   return Math.max(activeLevel, level ?? FIRST_LEVEL);
 }
 
-const hasTrait = (command: Uint8Array, trait: number): boolean =>
-  traitsOf(command)?.hasTraits === true && ((command[COMMAND_HEAD_BYTES] ?? 0) & trait) !== 0;
-
-const BY_TRAITS = Array.from({ length: 256 }, (_, traits) => {
-  const command = Buffer.alloc(COMMAND_HEAD_BYTES + 1);
-  command.set([COMMAND_VERSION, txn.tag]);
-  command[COMMAND_HEAD_BYTES] = traits;
-  return command;
-});
+function hasTrait(command: Uint8Array, trait: number): boolean {
+  const definition = definitionIn(command);
+  const traits = definition?.hasTraits ? command[COMMAND_HEAD_BYTES] : definition?.traitsIn?.(asBuffer(command));
+  return ((traits ?? 0) & trait) !== 0;
+}
 
 /** Returns a transaction that consists of its traits, for a check that needs nothing else. It cannot be proposed. */
-export const commandWithTraits = (traits: number): Buffer => BY_TRAITS[traits]!;
+export const commandWithTraits = (traits: number): Buffer =>
+  Buffer.from([COMMAND_VERSION, txn.tag, 0, 0, 0, 0, 0, 0, 0, 0, traits]);
 
 /** Returns the number of writes in a batch or a `delete_keys`, or 1 for any other command. */
-export const countWrites = (command: Buffer): number => traitsOf(command)?.countWrites?.(command) ?? 1;
+export const countWrites = (command: Buffer): number => definitionIn(command)?.countWrites?.(command) ?? 1;
 
-export const isTxn = (command: Uint8Array): boolean => traitsOf(command)?.kind === 'txn';
+export const isTxn = (command: Uint8Array): boolean => definitionIn(command)?.kind === 'txn';
+
+export const isBatch = (command: Uint8Array): boolean => definitionIn(command)?.kind === 'batch';
 
 /** True for a client's write to one key. */
-export const isKeyWrite = (command: Uint8Array): boolean => traitsOf(command)?.isWrite === true;
+export const isKeyWrite = (command: Uint8Array): boolean => definitionIn(command)?.isWrite === true;
 
 /** True if the command can grow the shard. */
 export const addsData = (command: Uint8Array): boolean =>
-  traitsOf(command)?.addsData === true || hasTrait(command, Trait.AddsData);
+  definitionIn(command)?.addsData === true || hasTrait(command, Trait.AddsData);
 
 /** True for a write that sets an expiry, whose effect depends on an accurate timestamp. */
-export const hasTtl = (command: Buffer): boolean =>
-  (traitsOf(command)?.takesTtl === true && writeHasTtl(command)) || hasTrait(command, Trait.HasTtl);
+export const hasTtl = (command: Buffer): boolean => hasTrait(command, Trait.HasTtl);
 
 /** True if the command must pass `toClusterTime` before it is proposed. */
-export const hasExpiryTime = (command: Buffer): boolean =>
-  (traitsOf(command)?.takesTtl === true && writeHasExpiryTime(command)) || hasTrait(command, Trait.HasExpiryTime);
+export const hasExpiryTime = (command: Buffer): boolean => hasTrait(command, Trait.HasExpiryTime);
 
 /**
- * Returns a copy of a client's write or transaction whose expiry times are cluster times instead of Unix times.
+ * Returns a copy of a client's write, batch or transaction whose expiry times are cluster times instead of Unix times.
  * @param unixOffsetMs Unix time minus cluster time
  * @param ttlMarginMs is added to each TTL
  */
@@ -141,14 +137,15 @@ export function toClusterTime(data: Buffer, unixOffsetMs: number, ttlMarginMs: n
   const { command, timestampMs } = decoded;
   const shift = { unixOffsetMs, ttlMarginMs };
   if (isWrite(command)) return encodeCommand(shiftOp(command, shift), timestampMs);
+  if (command.kind === 'batch')
+    return encodeCommand({ ...command, writes: command.writes.map((write) => shiftOp(write, shift)) }, timestampMs);
   // The home of a shared commit evaluates the writes of other shards too, so it has to learn how those are converted.
   if ('shift' in command) return encodeCommand({ ...command, shift }, timestampMs);
   if (!('part' in command)) throw new Error(`invariant: ${command.kind} has an expiry time`);
   return encodeCommand({ ...command, part: shiftPart(command.part, shift) }, timestampMs);
 }
 
-export const hasIdempotencyKey = (command: Buffer): boolean =>
-  (isKeyWrite(command) && writeHasIdempotencyKey(command)) || hasTrait(command, Trait.HasIdempotencyKey);
+export const hasIdempotencyKey = (command: Buffer): boolean => hasTrait(command, Trait.HasIdempotencyKey);
 
 /** Decodes a client's write to one key. Returns null for any other bytes. */
 export function decodeKeyWrite(data: Uint8Array): WriteCommand | null {

@@ -14,15 +14,16 @@ export {
   hasExpiryTime,
   hasIdempotencyKey,
   hasTtl,
-  isKeyWrite,
+  isBatch,
   isTxn,
   levelOf,
+  levelOfCommand,
   setTimestamp,
   toClusterTime,
 } from './command-codec.ts';
-export { joinWrites, MAX_BATCH_STORED_BYTES } from './commands/batch.ts';
+export { type BatchCommand, placesOf } from './commands/batch.ts';
 export { deleteAtRevision } from './commands/delete-keys.ts';
-export type { DueRecord, ExpireCommand } from './commands/expire.ts';
+export { type DueRecord, type ExpireCommand, RECORDS_PER_PACK } from './commands/expire.ts';
 export { IDEMPOTENCY_TTL_MS, MAX_TIMESTAMP_LAG_MS, RETRY_PERIOD_MS } from './commands/idempotency.ts';
 export type { PinnedRecords } from './commands/list.ts';
 export { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from './format/command-fields.ts';

@@ -336,13 +336,6 @@ export class KvStateMachine implements StateMachine {
     return this.#opened.slots.control.serves(slot);
   }
 
-  /** Estimates the size of a record from its slot's totals. */
-  averageBytes(slot: number): number {
-    const { bytes, keys, idempotency } = this.#opened.slots;
-    // Each idempotency record takes about this much of the slot's bytes.
-    return Math.max(0, bytes[slot]! - 128 * idempotency[slot]!) / Math.max(1, keys[slot]!);
-  }
-
   stateOf(slot: number): SlotState {
     return this.#opened.slots.control.state[slot] as SlotState;
   }

@@ -8,9 +8,11 @@ import { idempotencyFault } from '../../api/format/idempotency-codec.ts';
 import { recordFault } from '../../api/format/record-codec.ts';
 import { idOfIdempotencyRow, keyOfRecord, Table } from './format/key-layout.ts';
 import { changeRowFault } from './state/change-table.ts';
+import { DEPARTURES_ROW } from './state/departures.ts';
 import { decodeHandoffs } from './state/handoffs.ts';
 import { readHistoryRow } from './state/history.ts';
 import { decodeRow } from './state/memory-table.ts';
+import { decodePack } from './state/packs.ts';
 import { READ_ONLY_ROW } from './state/read-only-table.ts';
 import { decodeReceipt } from './state/receipts.ts';
 import { servedInBlock } from './state/slot-control.ts';
@@ -35,6 +37,10 @@ export function rowFault(key: Buffer, value: Buffer): string | null {
       return faultThrownBy(() => decodeHandoffs(value));
     case Table.ReadOnly:
       return faultThrownBy(() => decodeRow(READ_ONLY_ROW, key, value));
+    case Table.Departures:
+      return faultThrownBy(() => decodeRow(DEPARTURES_ROW, key, value));
+    case Table.Pack:
+      return faultThrownBy(() => decodePack({ key, value }));
     case Table.Unowned:
       return faultThrownBy(() => decodeMarker(value));
     case Table.TxnPrepared:

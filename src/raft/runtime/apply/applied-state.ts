@@ -41,7 +41,7 @@ export interface AppliedMeta {
   readonly terms?: TermHistory | undefined;
 }
 
-interface Op extends EngineOp, HashedRow {
+interface Op extends EngineOp, HashedRow<Op> {
   value: Uint8Array | null;
 }
 
@@ -203,7 +203,7 @@ export class AppliedState implements ViewableRows {
       op.value = value;
       return;
     }
-    const fresh: Op = { key, hash, value };
+    const fresh: Op = { key, hash, value, next: undefined };
     open.ops.push(fresh);
     open.byKey.add(fresh);
     open.bytes += key.length + (value?.length ?? 0);

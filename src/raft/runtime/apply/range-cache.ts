@@ -20,6 +20,8 @@ const BLOCK_OVERHEAD_BYTES = 512;
  */
 const MAX_POOL_BYTES = 256 * 1024 * 1024;
 const MAX_WRITES_PER_READ = 8;
+/** A second deletion suggests that the rows have been read in order to delete them all. */
+const WRITES_PER_DELETION = 5;
 const READ_AHEAD_BYTES = 4 * BLOCK_BYTES;
 /**
  * A full cache stores the result of only one read in this many. Otherwise a scan of all keys would evict every useful
@@ -47,6 +49,15 @@ const sizeOf = ({ from, to, data, offsets }: Block): number =>
   BLOCK_OVERHEAD_BYTES + from.length + to.length + data.length + 8 * offsets.length;
 
 const isLarge = (key: Uint8Array, value: Uint8Array): boolean => key.length + value.length > BLOCK_BYTES;
+
+/** Compares a key with the name of another. Making a name of every written key would cost more. */
+function isBefore(key: Uint8Array, name: string): boolean {
+  const length = Math.min(key.length, name.length);
+  for (let i = 0; i < length; i++) if (key[i] !== name.charCodeAt(i)) return key[i]! < name.charCodeAt(i);
+  return key.length < name.length;
+}
+
+const isBetween = (key: Uint8Array, from: string, to: string): boolean => !isBefore(key, from) && isBefore(key, to);
 
 /** The memory that the range caches of a node share. Evicts in order of age, with a second chance (CLOCK). */
 export class BlockPool {
@@ -211,19 +222,17 @@ export class RangeCache {
   /** Must be called for every write. */
   written(key: Uint8Array, whole: Uint8Array | null): void {
     const blocks = this.#blocks;
-    // Most writes are to index rows, which sort after all that is cached. Their first byte shows that without a string.
-    const lastByte = blocks.length === 0 ? -1 : blocks[blocks.length - 1]!.to.charCodeAt(0);
-    if (this.#fills.length === 0 && key[0]! > lastByte) return;
-    const name = nameOf(key);
     for (const { from, to, written } of this.#fills) {
-      if (name >= from && name < to && written.length < MAX_CONCURRENT_WRITES) written.push(name);
+      if (isBetween(key, from, to) && written.length < MAX_CONCURRENT_WRITES) written.push(nameOf(key));
     }
-    if (blocks.length === 0 || name >= blocks[blocks.length - 1]!.to) return;
-    const block = blocks[this.#firstWhere(({ to }) => to > name)]!;
-    if (name < block.from) return;
+    // Most writes are to index rows, which sort after all that is cached.
+    if (blocks.length === 0 || !isBefore(key, blocks[blocks.length - 1]!.to)) return;
+    const block = blocks[this.#firstWhere(({ to }) => isBefore(key, to))]!;
+    if (isBefore(key, block.from)) return;
     const value = whole !== null && whole.length > block.headBytes ? whole.subarray(0, block.headBytes) : whole;
     const isTooLarge = block.data.length + (value?.length ?? 0) > 2 * BLOCK_BYTES;
-    if (isTooLarge || ++block.writesSinceRead > MAX_WRITES_PER_READ)
+    block.writesSinceRead += value === null ? WRITES_PER_DELETION : 1;
+    if (isTooLarge || block.writesSinceRead > MAX_WRITES_PER_READ)
       return value === null ? this.#keepGap(block) : this.drop(block);
     this.#pool.delete(block);
     Object.assign(block, withRow(block, key, value));

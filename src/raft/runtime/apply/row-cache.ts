@@ -64,8 +64,8 @@ export class RowCache {
     return this.#scopes++;
   }
 
-  has(scope: number, key: Uint8Array): boolean {
-    return this.#find(scope, key, hashOf(scope, key)) >= 0;
+  has(scope: number, key: Uint8Array, hash = hashOf(scope, key)): boolean {
+    return this.#find(scope, key, hash) >= 0;
   }
 
   /** Returns a copy of the value, null if the row is known not to exist, or undefined on a miss. */

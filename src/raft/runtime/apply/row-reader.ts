@@ -23,7 +23,7 @@ const LARGE_ROWS_AT_ONCE = { log: 16, query: 4 } as const;
 /** Aborts a query. Shared, because capturing a stack costs more than the query. */
 const NOT_IN_MEMORY = new Error('a row is not in memory');
 
-interface PinnedRow extends HashedRow {
+interface PinnedRow extends HashedRow<PinnedRow> {
   /** Null if the row does not exist, undefined if it is not in memory. */
   value: Uint8Array | null | undefined;
   /** The row is dropped when this reaches 0. A load in progress counts as one pin. */
@@ -56,6 +56,8 @@ export class RowReader implements RowLoader {
   #isLarge = (_key: Uint8Array): boolean => false;
   #pinned = new RowMap<PinnedRow>();
   #pinnedBytes = 0;
+  /** 1 for each first byte of a key that has been cached. Indexes are only written, and need no search of the cache. */
+  readonly #cachedTables = new Uint8Array(256);
   /** Receives the keys that the running query lacks. Null outside of queries. */
   #missing: Uint8Array[] | null = null;
 
@@ -101,13 +103,12 @@ export class RowReader implements RowLoader {
     const hash = this.hashOf(key);
     const cached = this.#cache.get(this.#scope, key, hash);
     if (cached !== undefined) return cached ?? undefined;
-    const value = this.peek(key);
-    this.#cache.fill(this.#scope, key, value ?? null, hash);
+    const value = this.peek(key, undefined, hash);
+    this.#fill(key, value ?? null, hash);
     return value;
   }
 
-  peek(key: Uint8Array, readAhead?: () => Uint8Array[]): Buffer | undefined {
-    const hash = this.hashOf(key);
+  peek(key: Uint8Array, readAhead?: () => Uint8Array[], hash = this.hashOf(key)): Buffer | undefined {
     const value = this.#inMemory(key, hash);
     if (value !== undefined) return value === null ? undefined : asBuffer(value);
     if (this.#missing !== null && this.#pinned.get(key, hash)?.waiters !== null) {
@@ -126,9 +127,14 @@ export class RowReader implements RowLoader {
     return value === undefined ? this.#cache.get(this.#scope, key, hash) : value;
   }
 
+  #fill(key: Uint8Array, value: Uint8Array | null, hash: number): void {
+    this.#cachedTables[key[0]!] = 1;
+    this.#cache.fill(this.#scope, key, value, hash);
+  }
+
   /** Must be called for every write. */
   written(key: Uint8Array, hash: number, value: Uint8Array | null): void {
-    this.#cache.update(this.#scope, key, value, hash);
+    if (this.#cachedTables[key[0]!] === 1) this.#cache.update(this.#scope, key, value, hash);
     const row = this.#pinned.get(key, hash);
     if (row !== undefined) row.value = value;
   }
@@ -154,13 +160,14 @@ export class RowReader implements RowLoader {
     for (const key of keys) {
       const hash = this.hashOf(key);
       const value = this.#cache.get(this.#scope, key, hash) === undefined ? this.#inMemory(key, hash) : undefined;
-      if (value !== undefined) this.#cache.fill(this.#scope, key, value, hash);
+      if (value !== undefined) this.#fill(key, value, hash);
     }
   }
 
   prefetch(key: Uint8Array): void {
-    if (this.isCached(key) || this.#pinned.size >= MAX_PREFETCHED_ROWS) return;
-    const row = this.#acquire(key, 'log');
+    const hash = this.hashOf(key);
+    if (this.#cache.has(this.#scope, key, hash) || this.#pinned.size >= MAX_PREFETCHED_ROWS) return;
+    const row = this.#acquire(key, 'log', hash);
     row.isPrefetched = true;
     this.#release(row);
   }
@@ -203,14 +210,14 @@ export class RowReader implements RowLoader {
     return missing;
   }
 
-  #acquire(key: Uint8Array, user: RowUser): PinnedRow {
-    const hash = this.hashOf(key);
+  #acquire(key: Uint8Array, user: RowUser, hash = this.hashOf(key)): PinnedRow {
     let row = this.#pinned.get(key, hash);
     if (row === undefined) {
       const value = this.#inMemory(key, hash);
       row = {
         key,
         hash,
+        next: undefined,
         value,
         pinCount: 0,
         loadedBytes: 0,
@@ -230,7 +237,7 @@ export class RowReader implements RowLoader {
 
   #release(row: PinnedRow): void {
     if (--row.pinCount > 0) return;
-    if (row.isPrefetched && row.value !== undefined) this.#cache.fill(this.#scope, row.key, row.value, row.hash);
+    if (row.isPrefetched && row.value !== undefined) this.#fill(row.key, row.value, row.hash);
     this.#pinnedBytes -= row.loadedBytes;
     this.#pinned.delete(row);
     // Keeps the map in the young generation (docs/design/raft.md, "Garbage collection").

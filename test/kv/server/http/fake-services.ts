@@ -108,9 +108,7 @@ export class FakeKv implements KvService {
     return runBatch(
       {
         clock,
-        router: this,
-        rpc: { call() {} },
-        executor: { together: (run) => run() },
+        router: { execute: this.execute.bind(this), newBatch: () => ({ overflow: null }) as never },
         shardOf: (key) => this.shardOf(key),
       },
       requests,

@@ -3,6 +3,7 @@
  * index and expiry rows, with no orphans. No migration rows remain, slot states match the guards table, and each slot's counters
  * and digest match its records.
  */
+
 import { addHash, digestText } from '../../../../src/kv/api/format/digest.ts';
 import {
   hashIdempotency,
@@ -20,6 +21,9 @@ import {
   Table,
   timeOfExpiry,
 } from '../../../../src/kv/storage/store/format/key-layout.ts';
+import { DEPARTURES_ROW, FIRST_ERA } from '../../../../src/kv/storage/store/state/departures.ts';
+import { decodeRow } from '../../../../src/kv/storage/store/state/memory-table.ts';
+import { unpack } from '../../../../src/kv/storage/store/state/packs.ts';
 import { SlotControl } from '../../../../src/kv/storage/store/state/slot-control.ts';
 import type { EngineRow } from '../../../../src/raft/index.ts';
 import {
@@ -172,7 +176,10 @@ class RowChecker {
   }
 
   #readIdempotency(): void {
-    for (const { key: row, value } of this.#of(Table.Idempotency)) {
+    const [departures] = this.#of(Table.Departures);
+    const eras = departures ? decodeRow(DEPARTURES_ROW, departures.key, departures.value) : FIRST_ERA;
+    const packed = this.#of(Table.Pack).flatMap((pack) => unpack(pack, eras));
+    for (const { key: row, value } of [...this.#of(Table.Idempotency), ...packed]) {
       const place = idOfIdempotencyRow(row);
       const { slot: number, key, idempotencyKey } = parseIdempotencyId(place);
       if (number !== slotOfKey(key))

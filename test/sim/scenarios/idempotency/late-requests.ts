@@ -13,7 +13,6 @@ import { healthyShards } from '../helpers/healthy-shards.ts';
 import { plainClientOf, sendTo, sleep } from '../helpers/plain-requests.ts';
 import type { Scenario, ScenarioContext } from '../scenario.ts';
 
-const FORWARDED: readonly unknown[] = [Method.Write, Method.WriteBundle];
 const COMMIT_MS = 300;
 
 /** Resolves when the client has given up on the request, to a function that resolves when the request has arrived. */
@@ -49,7 +48,7 @@ export const lateWrites: Scenario = {
       const timeoutMs = random.int(50, 1_200);
       const delayMs = timeoutMs + random.pick([50, 200, 1_000]);
       let isWaiting = true;
-      context.network.delayRpc((frame) => isWaiting && FORWARDED.includes(requestedMethod(frame)), delayMs);
+      context.network.delayRpc((frame) => isWaiting && requestedMethod(frame) === Method.Write, delayMs);
       const [timeout, arrival] = [sleep(context, timeoutMs), sleep(context, delayMs + COMMIT_MS)];
       await Promise.all([sendTo(context, node)(withTimeout(request, timeoutMs)), timeout]);
       isWaiting = false;

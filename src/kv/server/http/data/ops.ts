@@ -90,23 +90,26 @@ function parseWrite(op: WriteOp, key: Buffer, at: string, valueBytes: number, sc
       if (!value.ok) return value;
       // HTTP strips the spaces around a header value.
       const contentType = op.content_type?.trim() || CONTENT_TYPE_DEFAULT;
-      const write = { key, value: value.value, contentType, condition, idempotency: null, ...expiry.value };
-      if (op.op === 'append' || op.log_stamp === undefined) return ok({ kind: op.op, ...write });
+      const fields = { kind: op.op, key, value: value.value, contentType, condition, idempotency: null, ttlMs: 0 };
+      const write = Object.assign(fields, expiry.value);
+      if (op.op === 'append' || op.log_stamp === undefined) return ok(write);
       const stamp = parseStamp(op.log_stamp)!;
       const cause =
         write.lease !== undefined || write.keepsExpiry
           ? 'cannot be combined with a lease or with ttl=keep'
           : stampFault(key, write.value, stamp, write.ttlMs > 0 || write.expiresAtMs !== undefined);
       if (cause !== null) return fail('invalid_body', `${at}.log_stamp: ${cause}`);
-      return ok({ kind: 'copy', ...write, stamp, isMirrored: false });
+      return ok({ ...write, kind: 'copy', stamp, isMirrored: false });
     }
   }
 }
 
 const revisionOfTag = (tag: string | number): number => Number(String(tag).replaceAll('"', ''));
 
+const NONE: Condition = { kind: 'none' };
+
 function conditionOf(op: WriteOp): Condition {
-  if (op.if_match === undefined) return { kind: op.if_none_match === undefined ? 'none' : 'absent' };
+  if (op.if_match === undefined) return op.if_none_match === undefined ? NONE : { kind: 'absent' };
   return op.if_match === '*' ? { kind: 'exists' } : revisionCondition(revisionOfTag(op.if_match));
 }
 

@@ -15,21 +15,18 @@ import type { Lifetime } from './expiry.ts';
 export type RequestedWrite = KvWrite & (ClientWrite | CopyCommand);
 
 /**
- * Returns the write with the idempotency key and its fingerprint, or unchanged if the key is null.
+ * Gives a new write the idempotency key and its fingerprint, unless the key is null, and returns the write.
  * @param headerType the `Content-Type` header of a DELETE, which is part of its fingerprint
  */
 export function withIdempotency(write: RequestedWrite, key: string | null, headerType = CONTENT_TYPE_DEFAULT): KvWrite {
   if (key === null) return write;
   const { kind, condition } = write;
+  const expiry = 'ttlMs' in write ? expiryField(write) : 0;
+  const revision = condition.kind === 'revision' ? condition.revision : '';
+  const type = 'contentType' in write ? write.contentType : headerType;
   // JSON keeps the boundaries between the fields unambiguous.
-  const fields = JSON.stringify([
-    kind.toUpperCase(),
-    'ttlMs' in write ? expiryField(write) : 0,
-    condition.kind,
-    condition.kind === 'revision' ? condition.revision : '',
-    'contentType' in write ? write.contentType : headerType,
-  ]);
-  return { ...write, idempotency: { key, fingerprint: digest(withArguments(fields, write)) } };
+  const fields = JSON.stringify([kind.toUpperCase(), expiry, condition.kind, revision, type]);
+  return Object.assign(write, { idempotency: { key, fingerprint: digest(withArguments(fields, write)) } });
 }
 
 /** Appends the arguments that only this kind of write has. */

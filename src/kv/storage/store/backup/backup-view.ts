@@ -1,9 +1,10 @@
 /**
  * Reads a shard's part of a backup from a snapshot of its rows: first the results of unfinished writes, then the other
- * records and the idempotency records, in storage order. Rows are checked and copied, but not decoded.
+ * records, the idempotency records and those in packs, in storage order. Rows are checked and copied, but not decoded.
  *
  *   cursor := (empty) | 0x00 write_number:u32be | the next row key
  */
+
 import type { EngineRow, EngineSnapshot, ViewableRows, Work } from '../../../../raft/index.ts';
 import { containsSlot, NO_SLOTS, type SlotRanges, type SlotTotals } from '../../../../shardctrl/index.ts';
 import { isReserved, RESERVED_START } from '../../../api/data/reserved-keys.ts';
@@ -21,6 +22,7 @@ import { backupRowOf, hashRecord, recordFault, slotOf } from '../../../api/forma
 import { idOfIdempotencyRow, keyAfter, keyOfRecord, recordKey, Table, tableStart } from '../format/key-layout.ts';
 import { asTotals, copySlotArrays, sumSlots } from '../format/slot-totals.ts';
 import { lockName } from '../format/txn-keys.ts';
+import { unpack } from '../state/packs.ts';
 import type { StoreState } from '../state/store-state.ts';
 import type { Commit } from '../txn/participant-commands.ts';
 import { rowChange, type UnfinishedWrite, unfinishedWrites } from './unfinished-writes.ts';
@@ -46,7 +48,8 @@ interface Selection extends SlotTotals {
 }
 
 /** Copies what a view needs besides its records. Loading the totals from the snapshot would read megabytes per cut. */
-const copyState = ({ slots, txns, revision, clockMs }: StoreState) => ({
+const copyState = ({ slots, txns, departures, revision, clockMs }: StoreState) => ({
+  eras: departures.eras,
   totals: copySlotArrays(slots),
   prepared: txns.allPrepared(),
   revision,
@@ -69,10 +72,7 @@ export class BackupView {
   constructor(state: StoreState, rows: ViewableRows, index: number) {
     this.index = index;
     this.#state = copyState(state);
-    this.#snapshot = rows.snapshotRange(
-      { gte: tableStart(Table.Record), lt: tableStart(Table.Idempotency + 1) },
-      false,
-    );
+    this.#snapshot = rows.snapshotRange({ gte: tableStart(Table.Record), lt: tableStart(Table.Pack + 1) }, false);
   }
 
   /**
@@ -113,7 +113,13 @@ export class BackupView {
       return { records, rowsRead, keys: records.length, next: next ?? (only ? null : tableStart(Table.Idempotency)) };
     }
     if (cursor[0] === Table.Idempotency) {
-      return { ...(await this.#scan(cursor, limit, (row) => this.#idempotencyRecord(row))), keys: 0 };
+      const { next, ...page } = await this.#scan(cursor, limit, (row) => this.#idempotencyRecord(row));
+      return { ...page, keys: 0, next: next ?? tableStart(Table.Pack) };
+    }
+    if (cursor[0] === Table.Pack) {
+      const recordsOf = (pack: EngineRow) =>
+        unpack(pack, this.#state.eras).flatMap((row) => this.#idempotencyRecord(row));
+      return { ...(await this.#scan(cursor, limit, recordsOf)), keys: 0 };
     }
     return this.#writesPage(cursor.length === WRITE_CURSOR_BYTES ? cursor.readUInt32BE(1) : 0, limit, only);
   }
@@ -159,38 +165,34 @@ export class BackupView {
   };
 
   /** Reads within the table of `gte`. `next` is null at its end. */
-  async #scan(
-    gte: Buffer,
-    limit: Work,
-    encode: (row: EngineRow) => PageRecord | null,
-  ): Promise<Omit<BackupPage, 'keys'>> {
+  async #scan(gte: Buffer, limit: Work, encode: (row: EngineRow) => PageRecord[]): Promise<Omit<BackupPage, 'keys'>> {
     const rows = await this.#snapshot.range({
       gte,
       lt: tableStart(gte[0]! + 1),
       limit: limit.rows,
       maxBytes: limit.bytes,
     });
-    const records = rows.map(encode).filter((record) => record !== null);
+    const records = rows.flatMap(encode);
     return { records, rowsRead: rows.length, next: rows.length === 0 ? null : keyAfter(rows.at(-1)!.key) };
   }
 
-  #keyRecord(row: EngineRow): PageRecord | null {
+  #keyRecord(row: EngineRow): PageRecord[] {
     const key = keyOfRecord(row.key);
     const fault = recordFault(key, row.value);
     if (fault !== null) throw new CorruptStateError(fault);
-    if (!containsSlot(this.#slots, slotOf(row.value))) return null;
-    if (this.#writtenKeys.size > 0 && this.#writtenKeys.has(lockName(key))) return null;
-    return encodePageRecord(PageKind.Key, key, '', backupRowOf(key, row.value));
+    if (!containsSlot(this.#slots, slotOf(row.value))) return [];
+    if (this.#writtenKeys.size > 0 && this.#writtenKeys.has(lockName(key))) return [];
+    return [encodePageRecord(PageKind.Key, key, '', backupRowOf(key, row.value))];
   }
 
-  #idempotencyRecord(row: EngineRow): PageRecord | null {
+  #idempotencyRecord(row: EngineRow): PageRecord[] {
     const id = idOfIdempotencyRow(row.key);
     const fault = idempotencyFault(id, row.value);
     if (fault !== null) throw new CorruptStateError(fault);
     const { slot, key, idempotencyKey } = parseIdempotencyId(id);
     return containsSlot(this.#slots, slot)
-      ? encodePageRecord(PageKind.Idempotency, key, idempotencyKey, row.value)
-      : null;
+      ? [encodePageRecord(PageKind.Idempotency, key, idempotencyKey, row.value)]
+      : [];
   }
 
   close(): Promise<void> {

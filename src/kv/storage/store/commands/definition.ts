@@ -31,6 +31,8 @@ export interface CommandDefinition<Command extends Tagged, Result extends Tagged
   readonly takesTtl?: boolean;
   /** The body starts with a `traits` byte, which takes the place of `addsData` and `takesTtl`. */
   readonly hasTraits?: boolean;
+  /** For a command without such a byte: derives the traits without decoding it. Must not throw. */
+  traitsIn?(bytes: Buffer): number;
   /** Encodes the command, leaving the first `COMMAND_HEAD_BYTES` for the caller to fill. */
   encode(command: Command): Buffer;
   /** Decodes a command whose header has been checked. Throws `DecodeError`. */

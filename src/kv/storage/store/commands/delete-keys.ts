@@ -12,8 +12,7 @@ import { LEVEL_6 } from '../../../../shardctrl/index.ts';
 import type { DeleteCommand } from '../../../api/data/keys.ts';
 import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.ts';
 import { COMMAND_HEAD_BYTES, readKey, readList, writeList } from '../format/command-fields.ts';
-import { loadInSteps, stepsUpTo } from '../state/row-queries.ts';
-import { applyWrites, type Batched, recordKeysOf } from './batch.ts';
+import { applyWrites, type Batched, loadWrites, placesOf, smallRecordsOf } from './batch.ts';
 import { defineCommand } from './definition.ts';
 
 /** The command ends once the records that it has read exceed this size, because other writes wait while they load. */
@@ -49,12 +48,7 @@ export const deleteKeys = defineCommand<DeleteKeysCommand, Batched>({
     return { writes };
   },
   countWrites: (bytes) => (bytes.length < COMMAND_HEAD_BYTES + 4 ? 1 : bytes.readUInt32LE(COMMAND_HEAD_BYTES)),
-  // Large records are left to `load`, which stops where the command ends.
-  reads: (state, command) => recordKeysOf(command).filter((row) => !state.mayBeLarge(row)),
-  load(state, command, pins) {
-    const rows = recordKeysOf(command);
-    if (state.rows.loader!.pin(rows)) return null;
-    return loadInSteps(pins, () => stepsUpTo(rows, MAX_STORED_BYTES, pins, state.mayBeLarge));
-  },
+  reads: smallRecordsOf,
+  load: (state, command, pins) => loadWrites(state, placesOf(command).rowKeys, MAX_STORED_BYTES, pins),
   apply: (state, command) => applyWrites(state, command, MAX_STORED_BYTES),
 });

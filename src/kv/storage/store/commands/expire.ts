@@ -3,9 +3,11 @@
  * the same revision and is due. Frozen and importing slots are skipped until a shard serves them again, and
  * locked keys until their transaction ends.
  *
- *   body := list(key revision:f64) list(key idempotency_key)
+ *   body := list(key revision:f64) list(key idempotency_key) [list(idempotency_key)]    -- packs need feature level 6
  */
-import { slotOfKey } from '../../../../shardctrl/index.ts';
+
+import { asBuffer } from '../../../../raft/byte-reader.ts';
+import { LEVEL_6, slotOfKey } from '../../../../shardctrl/index.ts';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
 import { readIdempotencyKey, readKey, readList, writeIdempotencyKey, writeList } from '../format/command-fields.ts';
 import {
@@ -13,23 +15,31 @@ import {
   idempotencyRowKeyOf,
   keyAfter,
   keyExpiryKey,
+  packExpiryKey,
+  packKey,
   recordKey,
   subjectOfExpiry,
   timeOfExpiry,
 } from '../format/key-layout.ts';
+import type { DueHint } from '../state/due-hint.ts';
+import { idempotencyPlace } from '../state/record-table.ts';
 import type { StoreState } from '../state/store-state.ts';
 import { defineCommand } from './definition.ts';
-import { IdempotencyHandle } from './idempotency.ts';
+import { expirePack, expireRecord } from './idempotency.ts';
 import type { IdempotencySweep } from './idempotency-scans.ts';
 import { KeyHandle } from './key-handle.ts';
 import { stampCounter, unstampedCounterOf } from './log-protection.ts';
 
 const SCAN_ROWS = 1_000;
+/** Deleting a pack is about as much work as deleting this many rows. */
+export const RECORDS_PER_PACK = 32;
 
 export interface ExpireCommand {
   readonly kind: 'expire';
   readonly keys: readonly { readonly key: Uint8Array; readonly revision: number }[];
   readonly idempotency: readonly { readonly key: Uint8Array; readonly idempotencyKey: string }[];
+  /** The idempotency keys of packs. */
+  readonly packs?: readonly string[];
 }
 
 /** The result's `keys` counts the keys and idempotency records that were removed. */
@@ -37,21 +47,25 @@ export const expire = defineCommand<ExpireCommand, { readonly kind: 'expired'; r
   kind: 'expire',
   tag: 3,
   results: ['expired'],
-  write(writer, { keys, idempotency }) {
+  extension: { level: LEVEL_6, isUsedBy: ({ packs }) => packs !== undefined },
+  write(writer, { keys, idempotency, packs }) {
     writeList(writer, keys, ({ key, revision }) => writer.bytes16(key).f64(revision));
     writeList(writer, idempotency, ({ key, idempotencyKey }) =>
       writeIdempotencyKey(writer.bytes16(key), idempotencyKey),
     );
+    if (packs !== undefined) writeList(writer, packs, (pack) => writeIdempotencyKey(writer, pack));
   },
   read: (reader) => ({
     keys: readList(reader, () => ({ key: readKey(reader), revision: reader.count('revision') })),
     idempotency: readList(reader, () => ({ key: readKey(reader), idempotencyKey: readIdempotencyKey(reader) })),
+    ...(reader.remaining >= 4 && { packs: readList(reader, () => readIdempotencyKey(reader)) }),
   }),
-  reads: (_, { keys, idempotency }) => [
+  reads: (_, { keys, idempotency, packs = [] }) => [
     ...keys.map(({ key }) => recordKey(key)),
     ...idempotency.map(({ key, idempotencyKey }) => idempotencyRowKeyOf(key, idempotencyKey)),
+    ...packs.map(packKey),
   ],
-  apply(state, { keys, idempotency }) {
+  apply(state, { keys, idempotency, packs = [] }) {
     const { control } = state.slots;
     let removed = 0;
     for (const { key, revision } of keys) {
@@ -65,15 +79,16 @@ export const expire = defineCommand<ExpireCommand, { readonly kind: 'expired'; r
     }
     for (const { key, idempotencyKey } of idempotency) {
       const slot = slotOfKey(key);
-      if (control.serves(slot) && new IdempotencyHandle(state, slot, key, idempotencyKey).removeIfExpired()) removed++;
+      if (control.serves(slot) && expireRecord(state, idempotencyPlace(slot, asBuffer(key), idempotencyKey))) removed++;
     }
+    for (const pack of packs) removed += expirePack(state, pack);
     return { kind: 'expired', keys: removed };
   },
 });
 
 /** False if `nextExpireCommand` would find nothing. */
 export const mayBeDue = (state: StoreState, sweep: IdempotencySweep, nowMs: number): boolean =>
-  state.due[0]!.mayBeDue(nowMs) || sweep.isDue(state, nowMs);
+  state.due[0]!.mayBeDue(nowMs) || state.packs.due.mayBeDue(nowMs) || sweep.isDue(state, nowMs);
 
 /**
  * Collects up to `limit` keys and idempotency records of served slots that are due at `nowMs`. Returns null if there
@@ -86,9 +101,19 @@ export async function nextExpireCommand(
   limit: number,
 ): Promise<ExpireCommand | null> {
   const keys = (await dueRecords(state, 0, nowMs, limit)).map(({ key, revision }) => ({ key, revision }));
-  const records = await sweep.next(state, nowMs, limit - keys.length);
+  const packs = await duePacks(state, nowMs, Math.ceil((limit - keys.length) / RECORDS_PER_PACK));
+  const records = await sweep.next(state, nowMs, limit - keys.length - RECORDS_PER_PACK * packs.length);
   const idempotency = records.map(({ key, idempotencyKey }) => ({ key, idempotencyKey }));
-  return keys.length + idempotency.length === 0 ? null : { kind: 'expire', keys, idempotency };
+  if (keys.length + idempotency.length + packs.length === 0) return null;
+  return { kind: 'expire', keys, idempotency, ...(packs.length > 0 && { packs }) };
+}
+
+async function duePacks(state: StoreState, nowMs: number, limit: number): Promise<string[]> {
+  const packs: string[] = [];
+  const take = (row: Buffer): ScanAction =>
+    packs.push(subjectOfExpiry(row).toString('latin1')) < limit ? 'taken' : 'last';
+  if (limit > 0) await scanDue(state, state.packs.due, packExpiryKey, nowMs, take);
+  return packs;
 }
 
 export interface DueRecord {
@@ -121,7 +146,7 @@ export async function dueRecords(
     return records.length < limit ? 'taken' : 'last';
   };
   if (after === undefined) {
-    await scanDue(state, kind, nowMs, take);
+    await scanDue(state, state.due[kind]!, (timeMs) => keyExpiryKey(timeMs, undefined, kind), nowMs, take);
   } else {
     // This leaves the hint as it is, because the records before `after` may still be due.
     const from = keyAfter(keyExpiryKey(after.expiresMs, after.key));
@@ -133,15 +158,17 @@ export async function dueRecords(
 /** `skipped`: the row's slot is not served. `last`: the row was taken and the command is full. */
 type ScanAction = 'taken' | 'skipped' | 'last';
 
-/** Passes the due rows of one kind in the expiry index to `take`, earliest first. */
+/**
+ * Passes the due rows of an expiry index to `take`, earliest first.
+ * @param startOf returns the index's lowest row key for a time
+ */
 async function scanDue(
   state: StoreState,
-  kind: number,
+  hint: DueHint,
+  startOf: (timeMs: number) => Buffer,
   nowMs: number,
   take: (row: Buffer, value: Buffer) => ScanAction,
 ): Promise<void> {
-  const hint = state.due[kind]!;
-  const startOf = (timeMs: number): Buffer => keyExpiryKey(timeMs, undefined, kind);
   const fromMs = hint.begin(nowMs);
   if (fromMs === null) return;
   const recentMs = hint.takeRecent();

@@ -1,4 +1,5 @@
 /** The two background scans of a shard's idempotency records: one fills the filter, and one finds expired records. */
+
 import type { EngineRow, ThrottledJob, ViewableRows } from '../../../../raft/index.ts';
 import { isLastPage } from '../../../../raft/sorted-rows.ts';
 import { SLOT_COUNT } from '../../../../shardctrl/index.ts';
@@ -9,7 +10,8 @@ import {
   idempotencyFault,
   parseIdempotencyId,
 } from '../../../api/format/idempotency-codec.ts';
-import { idempotencyStart, idOfIdempotencyRow, keyAfter } from '../format/key-layout.ts';
+import { idempotencyStart, idOfIdempotencyRow, keyAfter, Table, tableStart } from '../format/key-layout.ts';
+import { unpack } from '../state/packs.ts';
 import type { StoreState } from '../state/store-state.ts';
 
 /** An expired record is deleted within this time. */
@@ -32,26 +34,33 @@ export async function rebuildFilter(state: StoreState, rows: ViewableRows, job: 
   // Only slots whose totals count idempotency records matter. Rows in other slots are left over from a move, and are
   // deleted before the shard can own the slot again.
   const hasRecords = Uint8Array.from(slots.idempotency, (count) => Number(count > 0));
-  const range = { gte: idempotencyStart(0), lt: idempotencyStart(hasRecords.lastIndexOf(1) + 1) };
-  const snapshot = rows.snapshotRange(range, false);
+  const isCounted = (slot: number): boolean => hasRecords[slot] === 1;
+  const { eras } = state.departures;
+  const snapshot = rows.snapshotRange({ gte: idempotencyStart(0), lt: tableStart(Table.Pack + 1) }, false);
   let missing = slots.idempotencyRecords;
-  filter.beginRebuild();
-  try {
-    for (let gte = idempotencyStart(Math.max(0, hasRecords.indexOf(1))); ;) {
-      const part = { gte, lt: range.lt, limit: job.step.rows, maxBytes: job.step.bytes };
+
+  async function add(from: Buffer, lt: Buffer, recordsOf: (page: EngineRow[]) => EngineRow[]): Promise<void> {
+    for (let gte = from; ;) {
+      const part = { gte, lt, limit: job.step.rows, maxBytes: job.step.bytes };
       const page = await snapshot.range(part);
-      let bytes = 0;
-      for (const row of page) {
-        bytes += row.value.length;
-        if (hasRecords[row.key.readUInt16BE(1)] !== 1) continue;
+      for (const row of recordsOf(page)) {
         const { key, idempotencyKey, expiresMs } = decodeRow(row);
         filter.add(key, idempotencyKey, expiresMs);
         missing--;
       }
-      if (isLastPage(page, part)) break;
+      if (isLastPage(page, part)) return;
       gte = keyAfter(page.at(-1)!.key);
-      await job.pace({ rows: page.length, bytes });
+      await job.pace({ rows: page.length, bytes: page.reduce((sum, { value }) => sum + value.length, 0) });
     }
+  }
+
+  filter.beginRebuild();
+  try {
+    const [first, end] = [Math.max(0, hasRecords.indexOf(1)), hasRecords.lastIndexOf(1) + 1];
+    await add(idempotencyStart(first), idempotencyStart(end), (page) =>
+      page.filter(({ key }) => isCounted(key.readUInt16BE(1))),
+    );
+    await add(tableStart(Table.Pack), tableStart(Table.Pack + 1), (page) => page.flatMap((pack) => unpack(pack, eras)));
   } finally {
     await snapshot.close();
   }

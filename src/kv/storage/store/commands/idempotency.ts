@@ -7,19 +7,24 @@ import { LEVEL_3 } from '../../../../shardctrl/index.ts';
 import type { WriteResult } from '../../../api/data/keys.ts';
 import {
   encodeIdempotency,
+  type IdempotencyId,
   idempotencyExpires,
+  idempotencySlot,
+  parseIdempotencyId,
   type RecordedResult,
   recordedResult,
   sameFingerprint,
 } from '../../../api/format/idempotency-codec.ts';
-import { idempotencyRowKeyOf } from '../format/key-layout.ts';
+import { idOfIdempotencyRow } from '../format/key-layout.ts';
 import { idempotencySubject } from '../state/change-table.ts';
 import {
   type IdempotencyPlace,
   idempotencyPlace,
+  idempotencyRowKeys,
   putIdempotency,
   readIdempotency,
   removeIdempotency,
+  subtractIdempotency,
 } from '../state/record-table.ts';
 import { type StoreState, timeAfter } from '../state/store-state.ts';
 
@@ -45,16 +50,20 @@ type RequestKind = 'write' | 'txn' | 'outcome';
 const requestKindOf = ({ kind }: RecordedResult): RequestKind =>
   kind === 'committed' ? 'txn' : kind === 'recorded' ? 'outcome' : 'write';
 
-/** Adds the row that an `IdempotencyHandle` would read, if any, to `rows`. */
+/** Adds the rows that an `IdempotencyHandle` would read to `rows`. */
 export function idempotencyRows(
   state: StoreState,
   key: Uint8Array,
   idempotencyKey: string,
   rows: Buffer[] = [],
 ): Buffer[] {
-  if (state.idempotencyFilter.mayContain(key, idempotencyKey)) rows.push(idempotencyRowKeyOf(key, idempotencyKey));
+  if (state.idempotencyFilter.mayContain(key, idempotencyKey)) rows.push(...idempotencyRowKeys(key, idempotencyKey));
   return rows;
 }
+
+/** Returns when a record that is saved now expires. */
+export const recordExpiryMs = ({ level, clockMs }: StoreState): number =>
+  timeAfter(level >= LEVEL_3 ? IDEMPOTENCY_TTL_MS : RETRY_PERIOD_MS, clockMs);
 
 /** Access to the record of one idempotency key in a served slot. Valid for one change. */
 export class IdempotencyHandle<Result extends RecordedResult = WriteResult> {
@@ -83,26 +92,42 @@ export class IdempotencyHandle<Result extends RecordedResult = WriteResult> {
   }
 
   save(fingerprint: Uint8Array, result: Result): void {
-    const { level, clockMs } = this.#state;
-    const expiresMs = timeAfter(level >= LEVEL_3 ? IDEMPOTENCY_TTL_MS : RETRY_PERIOD_MS, clockMs);
+    const expiresMs = recordExpiryMs(this.#state);
     const row = encodeIdempotency(this.#place.id, this.#place.slot, fingerprint, expiresMs, result);
     putIdempotency(this.#state, this.#place, this.#row, row);
-    this.#markDirty(expiresMs);
+    markDirty(this.#state, this.#place, expiresMs);
   }
+}
 
-  /** Returns true if the record was removed. */
-  removeIfExpired(): boolean {
-    const row = this.#row;
-    if (row === undefined || idempotencyExpires(row) > this.#state.clockMs) return false;
-    removeIdempotency(this.#state, this.#place, row);
-    this.#markDirty(idempotencyExpires(row));
-    return true;
-  }
+function markDirty(state: StoreState, { slot, key, idempotencyKey }: IdempotencyId, expiresMs: number): void {
+  if (!state.exporting(slot)) return;
+  state.dirtyKeys.record(state.rows, slot, idempotencySubject(key, idempotencyKey), expiresMs);
+}
 
-  #markDirty(expiresMs: number): void {
-    const state = this.#state;
-    const { slot, key, idempotencyKey } = this.#place;
-    if (!state.exporting(slot)) return;
-    state.dirtyKeys.record(state.rows, slot, idempotencySubject(key, idempotencyKey), expiresMs);
+/** Removes a record of a served slot if it has its own row and has expired. Returns true if so. */
+export function expireRecord(state: StoreState, place: IdempotencyPlace): boolean {
+  const row = readIdempotency(state, place, false);
+  if (row === undefined || idempotencyExpires(row) > state.clockMs) return false;
+  removeIdempotency(state, place, row);
+  markDirty(state, place, idempotencyExpires(row));
+  return true;
+}
+
+/**
+ * Deletes a pack if it has expired, and returns how many records that has removed. The totals of a frozen or importing
+ * slot must not change, so its records get their own rows, and expire once the slot is served.
+ */
+export function expirePack(state: StoreState, idempotencyKey: string): number {
+  let removed = 0;
+  for (const { key: rowKey, value: row } of state.packs.takeExpired(idempotencyKey, state.clockMs)) {
+    const [slot, id] = [idempotencySlot(row), idOfIdempotencyRow(rowKey)];
+    if (!state.slots.control.serves(slot)) {
+      state.rows.put(rowKey, row);
+      continue;
+    }
+    subtractIdempotency(state, slot, id, row);
+    if (state.exporting(slot)) markDirty(state, parseIdempotencyId(id), idempotencyExpires(row));
+    removed++;
   }
+  return removed;
 }

@@ -33,7 +33,7 @@ import { servedInBlock } from '../state/slot-control.ts';
 import { tableRows } from '../state/slot-table.ts';
 import type { StoreState } from '../state/store-state.ts';
 
-const ROWS_PER_READ = 256;
+const ROWS_PER_READ = 512;
 const BYTES_PER_READ = 1024 * 1024;
 /**
  * Bounds the data that one page reads without returning it, to a few tenths of a second of work. A migrating slot can
@@ -42,7 +42,7 @@ const BYTES_PER_READ = 1024 * 1024;
 const MAX_SKIPPED_BYTES = 16 * 1024 * 1024;
 const SKIPPED_ROW_BYTES = 1024;
 /** Reading the cache blocks the event loop, so rows beyond this number are read asynchronously from the engine. */
-const MAX_CACHED_ROWS = 4 * ROWS_PER_READ;
+const MAX_CACHED_ROWS = 2 * ROWS_PER_READ;
 export const NO_VALUE = Buffer.alloc(0);
 
 /** An immutable set of slots. */

@@ -14,7 +14,7 @@ import { quotedKey } from '../../../api/text/key-json.ts';
 import { recordKey } from '../format/key-layout.ts';
 import { keysOfOp } from '../format/txn-keys.ts';
 import { type Blocked, LOCKED, type NotServing } from '../format/types.ts';
-import { decodeWrite, encodeWrite, type WriteCodec } from '../format/write-codec.ts';
+import { decodeWrite, encodeWrite, traitsOfWrite, type WriteCodec } from '../format/write-codec.ts';
 import { type StoreState, timeAfter } from '../state/store-state.ts';
 import type { CommandDefinition, Tagged } from './definition.ts';
 import { type Conflict, IdempotencyHandle, idempotencyRows } from './idempotency.ts';
@@ -52,8 +52,13 @@ interface WriteSpec<Command extends Tagged>
 
 export interface WriteDefinition<Command extends Tagged>
   extends CommandDefinition<Command, WriteResult | Conflict | NotServing | Blocked> {
-  /** Like `apply`, for a caller that has the row key of the record. */
-  applyAt(state: StoreState, command: Command, rowKey: Buffer): WriteResult | Conflict | NotServing | Blocked;
+  /** Like `apply`, for a caller that has the row key and the slot of the record. */
+  applyAt(
+    state: StoreState,
+    command: Command,
+    rowKey: Buffer,
+    slot: number,
+  ): WriteResult | Conflict | NotServing | Blocked;
   /**
    * Returns the refusal of a write that would change a key under a read-only prefix, or null.
    * @param mirroredPrefix the prefix of the mirror that sent the write, if one did
@@ -123,9 +128,8 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     return result;
   }
 
-  const applyAt: WriteDefinition<Command>['applyAt'] = (state, command, rowKey) => {
+  const applyAt: WriteDefinition<Command>['applyAt'] = (state, command, rowKey, slot) => {
     const { key, idempotency } = command;
-    const slot = slotOfKey(key);
     if (!state.slots.control.serves(slot)) return state.notServing(slot);
     if (state.txns.blocksWrite(key)) return LOCKED;
     if (idempotency === null) return execute(state, slot, command, rowKey);
@@ -146,6 +150,7 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     isWrite: true,
     addsData: spec.addsData,
     takesTtl: spec.takesTtl ?? false,
+    traitsIn: (bytes) => traitsOfWrite(spec, bytes, 0),
     encode: (command) => encodeWrite(spec, command),
     decode: (bytes) => decodeWrite(spec, bytes),
     refuseReadOnly,
@@ -153,7 +158,7 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     applyTo,
     reads: rowsOfWrite,
     applyAt,
-    apply: (state, command) => applyAt(state, command, recordKey(command.key)),
+    apply: (state, command) => applyAt(state, command, recordKey(command.key), slotOfKey(command.key)),
   };
 }
 

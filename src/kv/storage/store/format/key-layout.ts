@@ -10,6 +10,7 @@
  *   0x05 number:u64         totals journal (totals-table.ts)
  *   0x07                    handoff vector (handoffs.ts)
  *   0x08                    read-only prefixes (read-only-table.ts)
+ *   0x09                    departures of slots (departures.ts)
  *   0x0e                    marker of unowned rows; local to the replica (unowned-rows.ts)
  *   0x10 key                record (record-codec.ts)
  *   0x11 slot:u16 key       slot index; value ignored, written when the key is created
@@ -23,6 +24,8 @@
  *   0x18 home:u32 index:u64 transaction record (txn-table.ts). For a shared commit, both keys end in serial:u32.
  *   0x1b [number:u64]       change history (history.ts)
  *   0x1c key                consumer index; value ignored (consumer-index.ts)
+ *   0x1d idempotency_key    pack of idempotency records (packs.ts)
+ *   0x1e time_ms:u64 idempotency_key    pack expiry index; value ignored
  *
  *   id      := slot:u16 key_length:u16 key idempotency_key
  *   subject := slot:u16 kind:u8 key_length:u16 key idempotency_key
@@ -44,6 +47,7 @@ export const Table = {
   TotalsJournal: 0x05,
   Handoffs: 0x07,
   ReadOnly: 0x08,
+  Departures: 0x09,
   Unowned: 0x0e,
   Record: 0x10,
   SlotIndex: 0x11,
@@ -55,8 +59,16 @@ export const Table = {
   TxnRecord: 0x18,
   History: 0x1b,
   ConsumerIndex: 0x1c,
+  Pack: 0x1d,
+  PackExpiry: 0x1e,
 } as const;
 export type Table = (typeof Table)[keyof typeof Table];
+
+/**
+ * The value of an index row whose key says everything. The LevelDB binding leaks 32 bytes for each empty value that it
+ * writes (`DisposeSliceBuffer` in classic-level 3.0.0), so it has one byte.
+ */
+export const INDEX_VALUE: Buffer = Buffer.alloc(1);
 
 export const META_KEY: Buffer = Buffer.from([Table.Meta]);
 
@@ -148,8 +160,16 @@ export function keyExpiryKey(timeMs: number, key: Uint8Array = NO_KEY, kind = re
   return row;
 }
 
+export const packKey = (idempotencyKey: string): Buffer =>
+  Buffer.from(String.fromCharCode(Table.Pack) + idempotencyKey, 'latin1');
+
+export const idempotencyKeyOfPack = (row: Buffer): string => row.toString('latin1', 1);
+
+export const packExpiryKey = (timeMs: number, idempotencyKey = ''): Buffer =>
+  Buffer.concat([numberedKey(Table.PackExpiry, timeMs), Buffer.from(idempotencyKey, 'latin1')]);
+
 export const timeOfExpiry = (row: Buffer): number => row[2]! * 2 ** 48 + row.readUIntBE(3, 6);
-/** Returns the key in an expiry row key. */
+/** Returns the key in a row key of the key expiry index, or the idempotency key in one of the pack expiry index. */
 export const subjectOfExpiry = (row: Buffer): Buffer => row.subarray(9);
 
 export function encodeKeyExpiry(slot: number, revision: number): Buffer {

@@ -23,7 +23,7 @@ import {
 } from '../../../api/format/content-type.ts';
 import { FINGERPRINT_BYTES, isIdempotencyKey } from '../../../api/format/idempotency-codec.ts';
 import { checkKeyLength } from '../../../api/format/page-codec.ts';
-import { COMMAND_HEAD_BYTES } from './command-fields.ts';
+import { COMMAND_HEAD_BYTES, Trait } from './command-fields.ts';
 
 const FLAGS_AT = COMMAND_HEAD_BYTES;
 const TYPE_AT = 11;
@@ -68,13 +68,22 @@ export interface WriteCodec<Command> {
   ): Command;
 }
 
-export const writeHasTtl = (bytes: Buffer): boolean => bytes.length >= KEY_AT && bytes.readDoubleLE(TTL_AT) > 0;
-
-export const writeHasExpiryTime = (bytes: Buffer): boolean =>
-  bytes.length >= KEY_AT && (bytes[FLAGS_AT]! & HAS_EXPIRY_TIME) !== 0;
-
-export const writeHasIdempotencyKey = (bytes: Buffer): boolean =>
-  bytes.length >= KEY_AT && (bytes[FLAGS_AT]! & HAS_IDEMPOTENCY_KEY) !== 0;
+/** Returns the `Trait` bits of the write that is encoded at `at`. */
+export function traitsOfWrite(
+  { addsData, takesTtl }: { readonly addsData?: boolean; readonly takesTtl?: boolean },
+  bytes: Buffer,
+  at: number,
+): number {
+  const traits = addsData ? Trait.AddsData : 0;
+  if (bytes.length < at + KEY_AT) return traits;
+  const flags = bytes[at + FLAGS_AT]!;
+  return (
+    traits |
+    (flags & HAS_IDEMPOTENCY_KEY ? Trait.HasIdempotencyKey : 0) |
+    (takesTtl && bytes.readDoubleLE(at + TTL_AT) > 0 ? Trait.HasTtl : 0) |
+    (takesTtl && flags & HAS_EXPIRY_TIME ? Trait.HasExpiryTime : 0)
+  );
+}
 
 /** Encodes a write, leaving the command header unset. */
 export function encodeWrite<Command extends WriteFields>(codec: WriteCodec<Command>, command: Command): Buffer {
@@ -182,12 +191,25 @@ function decodeType(bytes: Buffer, from: number, to: number): string {
   return type;
 }
 
+/** The writes of a batch usually have the same idempotency key, and comparing it is cheaper than decoding it. */
+let lastIdempotencyKey = '';
+
+function isLastIdempotencyKey(bytes: Buffer, at: number, length: number): boolean {
+  const last = lastIdempotencyKey;
+  if (length !== last.length) return false;
+  for (let i = length - 1; i >= 0; i--) if (bytes[at + i] !== last.charCodeAt(i)) return false;
+  return length > 0;
+}
+
 function decodeIdempotencyKey(bytes: Buffer, at: number): Idempotency {
   const length = bytes[at];
   if (length === undefined || at + 1 + length + FINGERPRINT_BYTES > bytes.length) {
     throw new DecodeError('is truncated in its idempotency key');
   }
-  const key = bytes.toString('latin1', at + 1, at + 1 + length);
-  if (!isIdempotencyKey(key)) throw new DecodeError('has an invalid idempotency key');
-  return { key, fingerprint: bytes.subarray(at + 1 + length, at + 1 + length + FINGERPRINT_BYTES) };
+  if (!isLastIdempotencyKey(bytes, at + 1, length)) {
+    const key = bytes.toString('latin1', at + 1, at + 1 + length);
+    if (!isIdempotencyKey(key)) throw new DecodeError('has an invalid idempotency key');
+    lastIdempotencyKey = key;
+  }
+  return { key: lastIdempotencyKey, fingerprint: bytes.subarray(at + 1 + length, at + 1 + length + FINGERPRINT_BYTES) };
 }

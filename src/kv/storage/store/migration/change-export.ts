@@ -1,4 +1,5 @@
 /** Reads the dirty keys and idempotency records of a set of slots on the source of a move, oldest change first. */
+import { asBuffer } from '../../../../raft/byte-reader.ts';
 import type { Work } from '../../../../raft/index.ts';
 import { type SlotRanges, slotOfKey } from '../../../../shardctrl/index.ts';
 import { idempotencyId } from '../../../api/format/idempotency-codec.ts';
@@ -8,8 +9,9 @@ import {
   encodeRemoval,
   type PageRecord,
 } from '../../../api/format/page-codec.ts';
-import { idempotencyRowKeyOf, recordKey } from '../format/key-layout.ts';
+import { recordKey } from '../format/key-layout.ts';
 import { SubjectKind, type TrackedChange } from '../state/change-table.ts';
+import { idempotencyRowKeys } from '../state/record-table.ts';
 import { queryRows } from '../state/row-queries.ts';
 import type { StoreState } from '../state/store-state.ts';
 import type { Export } from './record-export.ts';
@@ -49,21 +51,25 @@ export class ChangeExport implements Export {
     const records: PageRecord[] = [];
     const { rows } = this.#state;
     let bytes = 0;
-    const readAhead = (): Buffer[] => this.#changes.slice(this.#next, this.#next + READ_AHEAD_ROWS).map(rowKeyOf);
+    const readAhead = (): Buffer[] => this.#changes.slice(this.#next, this.#next + READ_AHEAD_ROWS).flatMap(rowKeysOf);
     await queryRows(rows, () => {
       for (; !this.isDone && records.length < size.rows && bytes < size.bytes; this.#next++) {
         const change = this.#changes[this.#next]!;
-        const record = recordOf(change, rows.peek(rowKeyOf(change), readAhead));
+        const record = recordOf(change, rows.peek(rowKeysOf(change)[0]!, readAhead) ?? this.#packedRow(change));
         records.push(record);
         bytes += record.length;
       }
     });
     return records;
   }
+
+  #packedRow({ kind, key, idempotencyKey }: TrackedChange): Buffer | undefined {
+    return kind === SubjectKind.Key ? undefined : this.#state.packs.find(slotOfKey(key), asBuffer(key), idempotencyKey);
+  }
 }
 
-const rowKeyOf = ({ kind, key, idempotencyKey }: TrackedChange): Buffer =>
-  kind === SubjectKind.Key ? recordKey(key) : idempotencyRowKeyOf(key, idempotencyKey);
+const rowKeysOf = ({ kind, key, idempotencyKey }: TrackedChange): Buffer[] =>
+  kind === SubjectKind.Key ? [recordKey(key)] : idempotencyRowKeys(key, idempotencyKey);
 
 function recordOf({ kind, key, idempotencyKey, revision }: TrackedChange, row: Buffer | undefined): PageRecord {
   const id = kind === SubjectKind.Key ? null : idempotencyId(slotOfKey(key), key, idempotencyKey);

@@ -22,12 +22,13 @@ import { revisionOf } from '../../../api/format/record-codec.ts';
 import { memoize } from '../../../api/memoize.ts';
 import { defineCommand } from '../commands/definition.ts';
 import { malformed, readSlots, TAG_AT, writeSlots } from '../format/command-fields.ts';
-import { idempotencyRowKeyOf, recordKey } from '../format/key-layout.ts';
+import { recordKey } from '../format/key-layout.ts';
 import { type RecordList, readRecords, writeRecords } from '../format/record-list.ts';
 import type { Malformed } from '../format/types.ts';
 import { idempotencySubject, keySubject } from '../state/change-table.ts';
 import {
   idempotencyPlace,
+  idempotencyRowKeys,
   peekRecord,
   putIdempotency,
   putRecord,
@@ -105,11 +106,9 @@ function rowsToMerge({ importMarks, slots }: StoreState, command: PageCommand): 
   const isNew = importMarks.rehearse((slot) => slots.control.state[slot] === SlotState.None);
   const rows: Buffer[] = [];
   for (const item of Array.isArray(items) ? items : []) {
-    const row =
-      item.kind === 'key' || item.idempotencyKey === ''
-        ? recordKey(item.key)
-        : idempotencyRowKeyOf(item.key, item.idempotencyKey);
-    if (item.kind === 'removed' || !isNew(item.slot, row)) rows.push(row);
+    const isKey = item.kind === 'key' || item.idempotencyKey === '';
+    const keys = isKey ? [recordKey(item.key)] : idempotencyRowKeys(item.key, item.idempotencyKey);
+    if (item.kind === 'removed' || !isNew(item.slot, keys[0]!)) rows.push(...keys);
   }
   return rows;
 }

@@ -1,11 +1,13 @@
 /**
- * Reads all records of a set of slots on the source of a move: first the keys, then the idempotency records.
+ * Reads all records of a set of slots on the source of a move: first the keys, then the idempotency records, and
+ * then those in packs. Packs are not ordered by slot, so each move reads them all.
  *
  * Records are stored in key order, so the slot index costs a random read for each. If the slots hold much of the shard,
  * it is cheaper to scan all records and skip those of other slots. Either way, the keys of one slot come in order.
  */
+
 import type { EngineRow, Work } from '../../../../raft/index.ts';
-import { ALL_SLOTS, containsSlot, type SlotRanges, slotOfKey } from '../../../../shardctrl/index.ts';
+import { ALL_SLOTS, containsSlot, type SlotRanges } from '../../../../shardctrl/index.ts';
 import { encodeIdempotencyRecord, encodeKeyRecord, type PageRecord } from '../../../api/format/page-codec.ts';
 import {
   idempotencyStart,
@@ -16,9 +18,11 @@ import {
   recordKey,
   slotIndexKey,
   slotOfIndex,
+  slotOfRow,
   Table,
   tableStart,
 } from '../format/key-layout.ts';
+import { unpack } from '../state/packs.ts';
 import { recordsPerRead } from '../state/record-table.ts';
 import type { StoreState } from '../state/store-state.ts';
 
@@ -39,6 +43,8 @@ const READ_ROWS = 256;
 const READ_BYTES = 256 * 1024;
 /** Ends a page within a long run of other slots' keys, so that the caller can pause or stop. */
 const MAX_SKIPPED_ROWS = 4 * READ_ROWS;
+/** Skipping a pack takes about as long as skipping this many rows. */
+const ROWS_PER_PACK = 16;
 
 /** Returns every record that is in the engine from the first page to the last, and possibly others. */
 export class RecordExport implements Export {
@@ -56,7 +62,8 @@ export class RecordExport implements Export {
     this.#state = state;
     this.#slots = slots;
     const inKeyOrder = from === null ? holdMuchOfShard(state, slots) : from[0] === Table.Record;
-    this.#unread = rowRanges(slots, inKeyOrder).filter(({ lt }) => from === null || from.compare(lt) < 0);
+    const ranges = [...rowRanges(slots, inKeyOrder), ...packRanges(state, slots)];
+    this.#unread = ranges.filter(({ lt }) => from === null || from.compare(lt) < 0);
     if (from !== null && this.#unread[0] !== undefined) this.#unread[0].gte = from;
   }
 
@@ -79,23 +86,32 @@ export class RecordExport implements Export {
         await this.#read(this.#unread[0]!);
         continue;
       }
-      const record = this.#encode(row);
-      if (record === null) skipped++;
-      else records.push(record);
-      bytes += record?.length ?? 0;
+      // All records of a pack go into one page, because a position cannot lie between them.
+      const own = this.#ownRows(row);
+      if (own.length === 0) skipped += row.key[0] === Table.Pack ? ROWS_PER_PACK : 1;
+      for (const each of own) {
+        const record = this.#encode(each);
+        records.push(record);
+        bytes += record.length;
+      }
     }
     return records;
   }
 
-  /** Returns null for a key of another slot. */
-  #encode({ key: rowKey, value }: EngineRow): PageRecord | null {
+  /** Returns what a row has of the exported slots. */
+  #ownRows(row: EngineRow): EngineRow[] {
+    const isOwn = (slot: number): boolean => containsSlot(this.#slots, slot);
+    if (row.key[0] === Table.Pack) return unpack(row, this.#state.departures.eras, isOwn);
+    return isOwn(slotOfRow(row.key)!) ? [row] : [];
+  }
+
+  #encode({ key: rowKey, value }: EngineRow): PageRecord {
     if (rowKey[0] === Table.Idempotency) {
       const id = idOfIdempotencyRow(rowKey);
       this.bytes += id.length + value.length;
       return encodeIdempotencyRecord(id, value);
     }
     const key = rowKey[0] === Table.Record ? keyOfRecord(rowKey) : keyOfSlotIndex(rowKey);
-    if (!containsSlot(this.#slots, slotOfKey(key))) return null;
     this.keys++;
     this.bytes += key.length + value.length;
     return encodeKeyRecord(key, value);
@@ -123,6 +139,11 @@ function rowRanges(slots: SlotRanges, inKeyOrder: boolean): RowRange[] {
   const allRecords = { gte: tableStart(Table.Record), lt: tableStart(Table.Record + 1) };
   return [...(inKeyOrder ? [allRecords] : bySlot(slotIndexKey)), ...bySlot(idempotencyStart)];
 }
+
+const packRanges = (state: StoreState, slots: SlotRanges): RowRange[] =>
+  state.slots.rangeTotals(slots).idempotencyRecords > 0
+    ? [{ gte: tableStart(Table.Pack), lt: tableStart(Table.Pack + 1) }]
+    : [];
 
 interface Read {
   readonly rows: EngineRow[];

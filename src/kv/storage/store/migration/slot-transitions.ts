@@ -86,6 +86,7 @@ function stepRun(state: StoreState, slot: number, end: number, step: SlotStep): 
  * at once, and each replica deletes the rows later (see docs/design/cleanup.md).
  */
 export function disownSlots(state: StoreState, slots: SlotRanges, move: MoveId, outcome: MoveOutcome): void {
+  if (state.slots.rangeTotals(slots).idempotencyRecords > 0) state.dropPackedRecords(slots);
   const { filled, bytes } = state.slots.clearTotals(slots);
   if (filled.length > 0) state.unowned.markSlots(filled, bytes);
   stepSlots(state, slots, { state: SlotState.None, outcome, move: 0, highestMove: move });

@@ -28,6 +28,9 @@ const KEPT_TABLES: ReadonlySet<Table> = new Set([
   Table.Idempotency,
   Table.KeyExpiry,
   Table.ConsumerIndex,
+  Table.Pack,
+  Table.PackExpiry,
+  Table.Departures,
   Table.History,
   Table.Unowned,
 ]);
@@ -50,6 +53,7 @@ export function forkOf(source: StoreState, command: BeginExportCommand, index: n
       }
       await writeTotals(totals, command.slots, rows, nextTurn);
       const child = Object.assign(new StoreState(engine, rows), decodeMeta(engine.get(META_KEY)!));
+      await child.departures.open(engine);
       disownTheRest(child, totals, subtractSlots(ALL_SLOTS, command.slots));
       await nextTurn();
       stepSlots(child, command.slots, startMove(SlotState.Importing, command.move));
@@ -72,6 +76,7 @@ function disownTheRest(child: StoreState, { keys, idempotency, bytes }: SlotArra
   const filled = filterSlots(rest, (slot) => keys[slot]! + idempotency[slot]! > 0);
   const sourceHistory = new History(child.rows);
   sourceHistory.open();
+  child.dropPackedRecords(rest);
   child.unowned.open();
   child.unowned.markSlots(
     filled,

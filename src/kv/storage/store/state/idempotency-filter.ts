@@ -34,27 +34,35 @@ let blockHash = 0;
 let bitsHash = 0;
 
 /**
- * The input of the latest hash. A write tests the filter and then adds to it, and this saves hashing twice. Key buffers
- * are never modified, so comparing references is enough.
+ * The input of the latest hash. A write tests the filter and then adds to it, and the writes of a batch usually have one
+ * idempotency key, so this saves hashing either twice. Key buffers are never modified, so comparing references is enough.
  */
 let hashedKey: Uint8Array | undefined;
 let hashedIdempotencyKey = '';
+let seedA = 0;
+let seedB = 0;
+
+const mixA = (hash: number, byte: number): number => Math.imul(hash ^ (hash >>> 15) ^ byte, 0x9e3779b1);
+const mixB = (hash: number, byte: number): number => Math.imul((hash ^ (hash >>> 13)) + byte, 0x85ebca6b);
 
 function hashId(key: Uint8Array, idempotencyKey: string): void {
-  if (key === hashedKey && idempotencyKey === hashedIdempotencyKey) return;
+  if (idempotencyKey !== hashedIdempotencyKey) {
+    hashedIdempotencyKey = idempotencyKey;
+    seedA = seedB = idempotencyKey.length;
+    for (let i = 0; i < idempotencyKey.length; i++) {
+      seedA = mixA(seedA, idempotencyKey.charCodeAt(i));
+      seedB = mixB(seedB, idempotencyKey.charCodeAt(i));
+    }
+  } else if (key === hashedKey) return;
   hashedKey = key;
-  hashedIdempotencyKey = idempotencyKey;
-  let a = key.length;
-  let b = idempotencyKey.length;
-  for (let i = 0; i < key.length + idempotencyKey.length; i++) {
-    const byte = i < key.length ? key[i]! : idempotencyKey.charCodeAt(i - key.length);
-    a = Math.imul(a ^ byte, 0x9e3779b1);
-    a ^= a >>> 15;
-    b = Math.imul(b + byte, 0x85ebca6b);
-    b ^= b >>> 13;
+  let a = seedA;
+  let b = seedB;
+  for (let i = 0; i < key.length; i++) {
+    a = mixA(a, key[i]!);
+    b = mixB(b, key[i]!);
   }
-  blockHash = Math.imul(a, 0xc2b2ae35) >>> 2;
-  bitsHash = b;
+  blockHash = mixA(a, 0) >>> 2;
+  bitsHash = b ^ (b >>> 13);
 }
 
 /** A blocked Bloom filter (Putze, Sanders and Singler, 2007), in which a test reads one cache line. */

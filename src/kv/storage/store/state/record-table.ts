@@ -23,9 +23,11 @@ import {
 import {
   consumerIndexKey,
   encodeKeyExpiry,
+  INDEX_VALUE,
   idempotencyRowKeyOf,
   idOfIdempotencyRow,
   keyExpiryKey,
+  packKey,
   recordKey,
   slotIndexKey,
   Table,
@@ -45,11 +47,6 @@ const LARGE_RECORDS_PER_READ = 32;
 export const recordsPerRead = (bytes: number): number =>
   bytes <= READ_BYTES ? Number.POSITIVE_INFINITY : LARGE_RECORDS_PER_READ;
 
-/**
- * The value of an index row whose key says everything. The LevelDB binding leaks 32 bytes for each empty value that it
- * writes (`DisposeSliceBuffer` in classic-level 3.0.0), so it has one byte.
- */
-const INDEX_VALUE = Buffer.alloc(1);
 export const SLOT_INDEX_ROWS = {
   gte: tableStart(Table.SlotIndex),
   lt: tableStart(Table.SlotIndex + 1),
@@ -148,13 +145,18 @@ export function idempotencyPlace(slot: number, key: Buffer, idempotencyKey: stri
   return { slot, key, idempotencyKey, rowKey, id: idOfIdempotencyRow(rowKey) };
 }
 
+/** Returns the keys of the rows that `readIdempotency` may read. */
+export const idempotencyRowKeys = (key: Uint8Array, idempotencyKey: string): Buffer[] => [
+  idempotencyRowKeyOf(key, idempotencyKey),
+  packKey(idempotencyKey),
+];
+
 /** Reads and verifies an idempotency record, unless the filter rules it out. Throws `CorruptStateError`. */
-export function readIdempotency(
-  state: StoreState,
-  { key, idempotencyKey, rowKey, id }: IdempotencyPlace,
-): Buffer | undefined {
+export function readIdempotency(state: StoreState, place: IdempotencyPlace, mayBePacked = true): Buffer | undefined {
+  const { slot, key, idempotencyKey, rowKey, id } = place;
+  if (!state.idempotencyFilter.mayContain(key, idempotencyKey)) return undefined;
   // A record is rarely read twice, so it would only evict others from the cache.
-  const row = state.idempotencyFilter.mayContain(key, idempotencyKey) ? state.rows.peek(rowKey) : undefined;
+  const row = state.rows.peek(rowKey) ?? (mayBePacked ? state.packs.find(slot, key, idempotencyKey) : undefined);
   if (row === undefined) return undefined;
   const fault = idempotencyFault(id, row);
   if (fault !== null) throw new CorruptStateError(fault);
@@ -164,14 +166,20 @@ export function readIdempotency(
 export function putIdempotency(state: StoreState, place: IdempotencyPlace, old: Buffer | undefined, row: Buffer): void {
   const { slot, key, idempotencyKey, rowKey, id } = place;
   if (old !== undefined) removeIdempotency(state, place, old);
-  state.rows.put(rowKey, row);
+  if (!state.packs.tryAdd(key, idempotencyKey, row)) state.rows.put(rowKey, row);
   state.idempotencyFilter.add(key, idempotencyKey, idempotencyExpires(row));
   hashIdempotency(id, row);
   state.slots.add(slot, id.length + row.length, false);
 }
 
-export function removeIdempotency(state: StoreState, { slot, rowKey, id }: IdempotencyPlace, old: Buffer): void {
-  state.rows.delete(rowKey);
+export function removeIdempotency(state: StoreState, place: IdempotencyPlace, old: Buffer): void {
+  if (state.rows.peek(place.rowKey) === undefined) state.packs.remove(place.key, place.idempotencyKey);
+  else state.rows.delete(place.rowKey);
+  subtractIdempotency(state, place.slot, place.id, old);
+}
+
+/** Accounts for a record that is no longer stored. */
+export function subtractIdempotency(state: StoreState, slot: number, id: Buffer, old: Buffer): void {
   state.idempotencyFilter.remove(idempotencyExpires(old));
   hashIdempotency(id, old);
   state.slots.subtract(slot, id.length + old.length, false);

@@ -40,7 +40,10 @@ export const ROWS_PER_LOAD = 64;
 /** The same for rows that are expected to be large. Five values of the default maximum size exceed a response. */
 const LARGE_ROWS_PER_LOAD = 5;
 
-/** Yields each group of rows before it reads them, so that what it has read can decide whether it goes on. */
+/**
+ * Yields each group of rows before it reads them, so that what it has read can decide whether it goes on.
+ * Declare such generators at the top level: V8 builds a new prototype for each nested one, which takes microseconds.
+ */
 export type RowSteps<Result = void> = Generator<readonly Buffer[], Result, void>;
 
 type IsLarge = (row: Buffer) => boolean;
@@ -63,13 +66,13 @@ export function* stepsUpTo(rows: readonly Buffer[], maxBytes: number, pins: RowP
   }
 }
 
-const stepsInProgress = new WeakMap<RowPins, RowSteps>();
+const stepsInProgress = new WeakMap<RowPins, Iterator<readonly Buffer[]>>();
 
 /**
  * Implements `load` for a command that stops reading at a limit. A small request can name a thousand of the largest
  * values, and the shard applies nothing while they load. So this loads no more than is needed.
  */
-export function loadInSteps(pins: RowPins, start: () => RowSteps): Promise<void> | null {
+export function loadInSteps(pins: RowPins, start: () => Iterator<readonly Buffer[]>): Promise<void> | null {
   if (pins.totals().rows === 0) stepsInProgress.set(pins, start());
   const steps = stepsInProgress.get(pins)!;
   for (let step = steps.next(); !step.done; step = steps.next()) {

@@ -14,18 +14,20 @@ import {
   type StateRows,
   UnsupportedFormatError,
 } from '../../../../raft/index.ts';
-import { FIRST_LEVEL, SlotState, slotOfKey } from '../../../../shardctrl/index.ts';
+import { FIRST_LEVEL, LEVEL_6, type SlotRanges, SlotState, slotOfKey } from '../../../../shardctrl/index.ts';
 import { Reserved } from '../../../api/data/reserved-keys.ts';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
 import { digestText } from '../../../api/format/digest.ts';
 import { keyOfRecord, LAYOUT_VERSION, META_KEY, Table, tableStart } from '../format/key-layout.ts';
 import type { NotServing } from '../format/types.ts';
 import { ChangeTable } from './change-table.ts';
+import { Departures } from './departures.ts';
 import { DueHint } from './due-hint.ts';
 import { Handoffs } from './handoffs.ts';
 import { History } from './history.ts';
 import { IdempotencyFilter } from './idempotency-filter.ts';
 import { ImportHighWaterMarks } from './import-high-water-marks.ts';
+import { Packs } from './packs.ts';
 import { ReadOnlyTable } from './read-only-table.ts';
 import { Receipts } from './receipts.ts';
 import { RecentChanges } from './recent-changes.ts';
@@ -67,6 +69,8 @@ export class StoreState {
   readonly txns: TxnTable;
   readonly handoffs: Handoffs;
   readonly readOnly: ReadOnlyTable;
+  readonly departures: Departures;
+  readonly packs: Packs;
   readonly history: History;
   /** Not replicated. */
   readonly unowned: UnownedRows;
@@ -113,15 +117,23 @@ export class StoreState {
     this.receipts = new Receipts(this.#migrationHash);
     this.handoffs = new Handoffs(this.#migrationHash);
     this.readOnly = new ReadOnlyTable(this.#migrationHash);
+    this.departures = new Departures(this.#migrationHash);
+    this.packs = new Packs(rows, this.departures);
     rows.loader?.expectLarge(this.mayBeLarge);
   }
 
   /** Estimates whether a row is large from its slot's totals, because the sizes of single rows are not in memory. */
-  readonly mayBeLarge = (row: Uint8Array): boolean => {
-    if (row[0] !== Table.Record) return false;
-    const slot = slotOfKey(keyOfRecord(asBuffer(row)));
+  readonly mayBeLarge = (row: Uint8Array): boolean =>
+    row[0] === Table.Record && this.hasLargeRecords(slotOfKey(keyOfRecord(asBuffer(row))));
+
+  hasLargeRecords(slot: number): boolean {
     return this.slots.bytes[slot]! > LARGE_RECORD_BYTES * Math.max(1, this.slots.keys[slot]!);
-  };
+  }
+
+  /** Call when the totals of `slots` are cleared, so that the records that packs have of them no longer count. */
+  dropPackedRecords(slots: SlotRanges): void {
+    if (this.level >= LEVEL_6) this.departures.add(this.rows, slots);
+  }
 
   /** Loads the state. Rejects with `CorruptStateError` or `UnsupportedFormatError`. */
   static async open(engine: StateEngine, rows: StateRows, options?: StoreOptions): Promise<StoreState> {
@@ -133,9 +145,9 @@ export class StoreState {
       return state;
     }
     state.#readMeta(meta);
-    const { slots, dirtyKeys, tombstones, txns, receipts, handoffs, readOnly } = state;
+    const { slots, dirtyKeys, tombstones, txns, receipts, handoffs, readOnly, departures } = state;
     await Promise.all(
-      [slots, dirtyKeys, tombstones, txns, receipts, handoffs, readOnly].map((table) => table.open(engine)),
+      [slots, dirtyKeys, tombstones, txns, receipts, handoffs, readOnly, departures].map((table) => table.open(engine)),
     );
     state.history.open();
     state.unowned.open();
@@ -177,7 +189,7 @@ export class StoreState {
     return { kind: 'not_serving', slot, state: control.state[slot] as SlotState, move: control.move[slot]! };
   }
 
-  /** Returns the hash of the dirty keys, tombstones, receipts, transactions, handoff vector and read-only prefixes. */
+  /** Returns the hash of all tables that are held in memory, except the slots. */
   migrationHash(): string {
     return digestText(this.#migrationHash);
   }

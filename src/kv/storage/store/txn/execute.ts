@@ -60,6 +60,11 @@ export function* admittedSteps(state: StoreState, part: TxnPart, keys: readonly 
   else yield rows;
 }
 
+function* partSteps(state: StoreState, part: TxnPart, pins: RowPins): RowSteps {
+  const needed = stopsAtLimit(state) ? yield* cutAtLimit(state, part, state.clockMs) : part;
+  yield* admittedSteps(state, part, neededKeys(part, needed), pins);
+}
+
 /** Loads the rows of a command that calls `admit` on its `neededPart`. */
 export const partLoading = {
   reads(state: StoreState, { part }: { readonly part: TxnPart }): Buffer[] {
@@ -71,10 +76,7 @@ export const partLoading = {
   },
   load(state: StoreState, { part }: { readonly part: TxnPart }, pins: RowPins): Promise<void> | null {
     if (!part.limitsStoredBytes && state.rows.loader!.pin(admittedRows(state, part))) return null;
-    return loadInSteps(pins, function* () {
-      const needed = stopsAtLimit(state) ? yield* cutAtLimit(state, part, state.clockMs) : part;
-      yield* admittedSteps(state, part, neededKeys(part, needed), pins);
-    });
+    return loadInSteps(pins, () => partSteps(state, part, pins));
   },
 };
 

@@ -42,10 +42,9 @@ export const memberLoading = <Command extends object>(
     const parts = partsOf(state, command);
     const { idempotency, records, isLarge } = rowsOf(state, parts);
     if (state.rows.loader!.pin(idempotency.concat(records))) return null;
-    return loadInSteps(pins, function* () {
-      yield* stepsUpTo(idempotency, MAX_STORED_BYTES, pins);
-      yield* stepsUpTo(records, storedBytesMax(state, parts), pins, isLarge);
-    });
+    const maxBytes = storedBytesMax(state, parts);
+    const steps = [stepsUpTo(idempotency, MAX_STORED_BYTES, pins), stepsUpTo(records, maxBytes, pins, isLarge)];
+    return loadInSteps(pins, () => Iterator.concat(...steps));
   },
 });
 

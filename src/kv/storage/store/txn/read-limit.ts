@@ -42,31 +42,40 @@ export function* cutAtLimit(
   clockMs: number,
   knownRevisions: readonly number[] = [],
 ): RowSteps<TxnPart> {
-  function* cut(ops: readonly TxnOp[]): RowSteps<readonly TxnOp[]> {
-    // The rows of slots that are not served differ between replicas, so they must not count.
-    const isServedGet = (op: TxnOp): boolean => isGet(op) && state.slots.control.serves(lockKeyOf(op).slot);
-    const gets = ops.filter((op, i) => !knownRevisions[i] && isServedGet(op));
-    const rows = gets.map((get) => rowKeyOf(lockKeyOf(get)));
-    const maxBytes = valueBytesMax(state, part);
-    let [valueBytes, expiredBytes, loaded] = [0, 0, 0];
-    for (const [i, get] of gets.entries()) {
-      if (i === loaded) {
-        const step = nextStep(rows, i, state.mayBeLarge);
-        loaded += step.length;
-        yield step;
-      }
-      const { omittedBytes = 0, expiresMs = 0 } = queryRecord(state, get.key, ANY_REVISION) ?? {};
-      if (expiresMs !== 0 && expiresMs <= clockMs && !isReserved(get.key)) expiredBytes += omittedBytes;
-      else valueBytes += omittedBytes;
-      if (valueBytes > maxBytes) return ops.slice(0, ops.lastIndexOf(get) + 1).filter(isServedGet);
-      // Values that have expired but are still stored fall under the limit on stored bytes.
-      if (expiredBytes > MAX_TXN_STORED_BYTES) break;
-    }
-    return ops;
-  }
-  const success = yield* cut(part.success);
-  const failure = yield* cut(part.failure);
+  const success = yield* cutBranch(state, part, part.success, clockMs, knownRevisions);
+  const failure = yield* cutBranch(state, part, part.failure, clockMs, knownRevisions);
   return success === part.success && failure === part.failure ? part : { ...part, success, failure };
+}
+
+function* cutBranch(
+  state: StoreState,
+  part: TxnPart,
+  ops: readonly TxnOp[],
+  clockMs: number,
+  knownRevisions: readonly number[],
+): RowSteps<readonly TxnOp[]> {
+  // The rows of slots that are not served differ between replicas, so they must not count.
+  const isServedGet = (op: TxnOp): boolean => isGet(op) && state.slots.control.serves(lockKeyOf(op).slot);
+  const gets = ops.filter((op, i) => !knownRevisions[i] && isServedGet(op));
+  const maxBytes = valueBytesMax(state, part);
+  // No value is larger than its slot.
+  if (gets.reduce((sum, get) => sum + state.slots.bytes[lockKeyOf(get).slot]!, 0) <= maxBytes) return ops;
+  const rows = gets.map((get) => rowKeyOf(lockKeyOf(get)));
+  let [valueBytes, expiredBytes, loaded] = [0, 0, 0];
+  for (const [i, get] of gets.entries()) {
+    if (i === loaded) {
+      const step = nextStep(rows, i, state.mayBeLarge);
+      loaded += step.length;
+      yield step;
+    }
+    const { omittedBytes = 0, expiresMs = 0 } = queryRecord(state, get.key, ANY_REVISION) ?? {};
+    if (expiresMs !== 0 && expiresMs <= clockMs && !isReserved(get.key)) expiredBytes += omittedBytes;
+    else valueBytes += omittedBytes;
+    if (valueBytes > maxBytes) return ops.slice(0, ops.lastIndexOf(get) + 1).filter(isServedGet);
+    // Values that have expired but are still stored fall under the limit on stored bytes.
+    if (expiredBytes > MAX_TXN_STORED_BYTES) break;
+  }
+  return ops;
 }
 
 /** Returns what a log entry admits and evaluates of a part. */

@@ -1,5 +1,6 @@
 /** Evaluates a shard's part of a read-only transaction on the applied state, without a log entry. */
 
+import type { RowPins } from '../../../../raft/index.ts';
 import { earlierExpiry } from '../../../api/data/expiry-time.ts';
 import { expiresOf } from '../../../api/format/record-codec.ts';
 import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.ts';
@@ -20,6 +21,10 @@ export interface ReadPart {
   readonly expiresMs: number;
 }
 
+function* neededSteps(state: StoreState, part: TxnPart, pins: RowPins, knownRevisions?: readonly number[]): RowSteps {
+  yield* admittedSteps(state, part, keysOf(yield* cutAtLimit(state, part, state.clockMs, knownRevisions)), pins);
+}
+
 /** Returns the result of `query`, which runs once the records that `readPart` or `readKeys` needs are in memory. */
 export async function withRecords<T>(
   state: StoreState,
@@ -30,10 +35,7 @@ export async function withRecords<T>(
   const { loader } = state.rows;
   if (loader === undefined || keysOf(part).every((key) => loader.isCached(rowKeyOf(key)))) return query();
   const pins = loader.newPins();
-  function* steps(): RowSteps {
-    const needed = yield* cutAtLimit(state, part, state.clockMs, knownRevisions);
-    yield* admittedSteps(state, part, keysOf(needed), pins);
-  }
+  const steps = (): RowSteps => neededSteps(state, part, pins, knownRevisions);
   try {
     for (let load = loadInSteps(pins, steps); load !== null; load = loadInSteps(pins, steps)) await load;
     return query();

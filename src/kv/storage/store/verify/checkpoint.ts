@@ -73,7 +73,7 @@ export class Checkpoint {
 
   constructor(snapshot: EngineSnapshot, memory: MemoryState) {
     this.#snapshot = snapshot;
-    this.#source = { range: (range) => snapshot.range(range), unowned: memory.unowned };
+    this.#source = { range: (range) => snapshot.range(range), unowned: memory.unowned, eras: memory.eras };
     this.#memory = memory;
     this.#totals = memory.totals;
   }

@@ -1,12 +1,15 @@
 /** Scans a range of rows in pages. */
+
 import type { EngineRow, Work } from '../../../../raft/index.ts';
 import { keyAfter } from '../format/key-layout.ts';
+import type { Eras } from '../state/departures.ts';
 import type { RowReader } from '../state/slot-table.ts';
 import type { RowSet } from '../state/unowned-rows.ts';
 
 /** An engine snapshot, and the rows in it that scans skip. */
 export interface ScanSource extends RowReader {
   readonly unowned: RowSet;
+  readonly eras: Eras;
 }
 
 export interface ScanPace {

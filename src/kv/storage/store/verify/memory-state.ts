@@ -5,6 +5,7 @@
 
 import { addSum, digestText } from '../../../api/format/digest.ts';
 import { copySlotArrays, type SlotArrays } from '../format/slot-totals.ts';
+import type { Eras } from '../state/departures.ts';
 import { BLOCK_SLOTS, BLOCKS, type SlotControl } from '../state/slot-control.ts';
 import { hashSlot } from '../state/slot-hash.ts';
 import { type Meta, type StoreState, stateHashOf } from '../state/store-state.ts';
@@ -18,6 +19,7 @@ export interface MemoryState {
   /** The hash of the dirty keys, tombstones and receipts. */
   readonly migrationHash: string;
   readonly meta: Meta;
+  readonly eras: Eras;
   /** Differs between replicas. */
   readonly unowned: RowSet;
 }
@@ -30,6 +32,7 @@ export function copyMemoryState(state: StoreState, index: number): MemoryState {
     control: slots.control.copy(),
     migrationHash: state.migrationHash(),
     meta: { revision, clockMs, level },
+    eras: state.departures.eras,
     unowned: state.unowned.marked,
   };
 }

@@ -2,6 +2,8 @@
  * Lists the records of suspect slots, so that a verification report can name the keys that differ. Scans the whole
  * record table, because a record may be missing from the slot index.
  */
+
+import type { EngineRow } from '../../../../raft/index.ts';
 import { containsSlot, type SlotRanges, slotOfKey } from '../../../../shardctrl/index.ts';
 import { digestText, hash } from '../../../api/format/digest.ts';
 import { hashIdempotency, idempotencyFault, parseIdempotencyId } from '../../../api/format/idempotency-codec.ts';
@@ -15,6 +17,8 @@ import {
   Table,
   tableStart,
 } from '../format/key-layout.ts';
+import { rowFault } from '../row-faults.ts';
+import { unpack } from '../state/packs.ts';
 import { eachRow, type ScanPace, type ScanSource } from './each-row.ts';
 
 export interface ListedRecord {
@@ -125,18 +129,19 @@ async function listIdempotency(
   pace: ScanPace,
   listing: Listing,
 ): Promise<boolean> {
-  for (const [first, last] of slots) {
-    const more = await eachRow(reader, idempotencyStart(first), idempotencyStart(last + 1), pace, (row) => {
-      const id = idOfIdempotencyRow(row.key);
-      const fault = idempotencyFault(id, row.value);
-      // The key of a corrupt record cannot be trusted.
-      if (fault !== null) return true;
-      const { slot, key, idempotencyKey } = parseIdempotencyId(id);
-      hashIdempotency(id, row.value);
-      const digest = digestText(hash);
-      return listing.add({ slot, key: Buffer.from(key), token: idempotencyKey, state: 'present', revision: 0, digest });
-    });
-    if (!more) return false;
-  }
-  return true;
+  const add = (row: EngineRow): boolean => {
+    const id = idOfIdempotencyRow(row.key);
+    // The key of a corrupt record cannot be trusted.
+    if (idempotencyFault(id, row.value) !== null) return true;
+    const { slot, key, idempotencyKey } = parseIdempotencyId(id);
+    hashIdempotency(id, row.value);
+    const digest = digestText(hash);
+    return listing.add({ slot, key: Buffer.from(key), token: idempotencyKey, state: 'present', revision: 0, digest });
+  };
+  for (const [first, last] of slots)
+    if (!(await eachRow(reader, idempotencyStart(first), idempotencyStart(last + 1), pace, add))) return false;
+  const addPacked = (pack: EngineRow): boolean =>
+    rowFault(pack.key, pack.value) !== null ||
+    unpack(pack, reader.eras, (slot) => containsSlot(slots, slot)).every(add);
+  return eachRow(reader, tableStart(Table.Pack), tableStart(Table.Pack + 1), pace, addPacked);
 }

@@ -1,4 +1,5 @@
 /** Scans all records and index rows of a checkpoint, verifies their checksums and recomputes each slot's totals. */
+
 import type { EngineRow } from '../../../../raft/index.ts';
 import { SLOT_COUNT, slotOfKey } from '../../../../shardctrl/index.ts';
 import { consumerOf } from '../../../api/data/log-keys.ts';
@@ -6,16 +7,21 @@ import { hashIdempotency, idempotencyFault } from '../../../api/format/idempoten
 import { expiresOf, hashRecord, headFault, revisionOf, slotOf, valueFault } from '../../../api/format/record-codec.ts';
 import {
   encodeKeyExpiry,
+  idempotencyKeyOfPack,
   idOfIdempotencyRow,
   keyExpiryKey,
   keyOfConsumerIndex,
   keyOfRecord,
   keyOfSlotIndex,
+  packExpiryKey,
   subjectOfExpiry,
   Table,
   tableStart,
 } from '../format/key-layout.ts';
 import { newSlotArrays, type SlotArrays } from '../format/slot-totals.ts';
+import { rowFault } from '../row-faults.ts';
+import type { Eras } from '../state/departures.ts';
+import { decodePack, unpack } from '../state/packs.ts';
 import { SLOT_INDEX_ROWS } from '../state/record-table.ts';
 import { eachRow, type ScanPace, type ScanSource } from './each-row.ts';
 import type { Findings } from './findings.ts';
@@ -24,6 +30,8 @@ import { countRecord } from './slot-arrays.ts';
 
 const TIME_BYTES = 9;
 const MIN_ID_BYTES = 5;
+/** A pack has no slot, so a fault in the expiry index of packs is reported for this one. */
+const PACK_SLOT = 0;
 
 export class RecordScan {
   readonly totals: SlotArrays = newSlotArrays();
@@ -46,6 +54,8 @@ export class RecordScan {
       [Table.Idempotency, (key, value) => this.#idempotency(idOfIdempotencyRow(key), value)],
       [Table.KeyExpiry, (key, value) => this.#keyExpiry(key, value)],
       [Table.ConsumerIndex, (key) => this.#consumer(key)],
+      [Table.Pack, (key, value) => this.#pack({ key, value }, reader.eras)],
+      [Table.PackExpiry, (key) => this.indexes.found('expiry', PACK_SLOT, key)],
     ];
     for (const [table, visit] of tables) {
       const visitRow = (row: EngineRow): boolean => {
@@ -103,6 +113,14 @@ export class RecordScan {
     }
     hashIdempotency(id, row);
     countRecord(this.totals, slot, bytes, false, true);
+  }
+
+  #pack(pack: EngineRow, eras: Eras): void {
+    const fault = rowFault(pack.key, pack.value);
+    if (fault !== null) return this.#findings.addWithoutSlot('rotten', fault);
+    const indexKey = packExpiryKey(decodePack(pack).expiresMs, idempotencyKeyOfPack(pack.key));
+    this.indexes.expected('expiry', PACK_SLOT, indexKey);
+    for (const { key, value } of unpack(pack, eras)) this.#idempotency(idOfIdempotencyRow(key), value);
   }
 
   #keyExpiry(row: Buffer, value: Buffer): void {

@@ -4,6 +4,7 @@ import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
 import { digestText } from '../../../api/format/digest.ts';
 import { META_KEY, Table, tableStart } from '../format/key-layout.ts';
 import { ChangeTable } from '../state/change-table.ts';
+import { Departures } from '../state/departures.ts';
 import { Handoffs } from '../state/handoffs.ts';
 import { ReadOnlyTable } from '../state/read-only-table.ts';
 import { Receipts } from '../state/receipts.ts';
@@ -27,7 +28,7 @@ export async function readStoredState(reader: RowReader): Promise<StoredState> {
   const slots = new SlotTable();
   const dirtyKeys = new ChangeTable(Table.DirtyKey, migrationHash);
   const tombstones = new ChangeTable(Table.Tombstone, migrationHash);
-  const others = [TxnTable, Receipts, Handoffs, ReadOnlyTable].map((Type) => new Type(migrationHash));
+  const others = [TxnTable, Receipts, Handoffs, ReadOnlyTable, Departures].map((Type) => new Type(migrationHash));
   for (const table of [slots, dirtyKeys, tombstones, ...others]) await table.open(reader);
   return { slots, dirtyKeys, tombstones, migrationHash: digestText(migrationHash), meta: decodeMeta(meta.value) };
 }

@@ -1,7 +1,8 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import { encodeParts } from '../../../../../src/kv/api/format/parts.ts';
 import { MAX_BATCH_OPS } from '../../../../../src/kv/api/limits/cluster-limits.ts';
-import { decodeCommand, encodeCommand, joinWrites, setTimestamp } from '../../../../../src/kv/storage/store/index.ts';
+import { decodeCommand, encodeCommand, setTimestamp } from '../../../../../src/kv/storage/store/index.ts';
 import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.ts';
 import { A } from '../support/few-slots.ts';
 import { Machine } from '../support/machine.ts';
@@ -13,7 +14,7 @@ async function shardWith(slots = EVERYTHING): Promise<Machine> {
 }
 
 function joined(parts: Buffer[]): Buffer {
-  const bytes = joinWrites(parts);
+  const bytes = Buffer.concat([encodeCommand({ kind: 'batch', writes: [] }, 0), encodeParts(parts)]);
   setTimestamp(bytes, 1);
   return bytes;
 }

@@ -1,10 +1,12 @@
 /** Tests the `mark` command and the scan of a verification checkpoint. */
+
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { idempotencyId } from '../../../../../src/kv/api/format/idempotency-codec.ts';
 import { encodeRecord } from '../../../../../src/kv/api/format/record-codec.ts';
 import { recordKey, slotIndexKey, Table } from '../../../../../src/kv/storage/store/format/key-layout.ts';
 import type { Finding, RecordListing } from '../../../../../src/kv/storage/store/index.ts';
+import { FIRST_ERA } from '../../../../../src/kv/storage/store/state/departures.ts';
 import { SlotControl } from '../../../../../src/kv/storage/store/state/slot-control.ts';
 import { TotalsTable } from '../../../../../src/kv/storage/store/state/totals-table.ts';
 import { RowSet } from '../../../../../src/kv/storage/store/state/unowned-rows.ts';
@@ -314,6 +316,7 @@ describe('a checkpoint of corrupt rows reports', () => {
       control: new SlotControl(),
       migrationHash: '',
       meta,
+      eras: FIRST_ERA,
       unowned: RowSet.EMPTY,
     };
     const report = await new View(snapshot, kept).read(FULL, UNTHROTTLED);
