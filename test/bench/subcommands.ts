@@ -29,6 +29,11 @@ export const SUBCOMMANDS: Readonly<Record<string, Subcommand>> = {
     about: 'batches, imports, counts, lists, deletions, verification and leases',
     tiny: '--keys 1000',
   },
+  pruning: {
+    module: 'pruning',
+    about: 'the cost of writes while old records are pruned',
+    tiny: '--keys 1000 --rate 100 --seconds 4 --periods 2',
+  },
   flood: { module: 'flood', about: 'overload by clients that never back off', tiny: '--clients 20 --seconds 1' },
   reads: { module: 'snapshot-reads', about: 'atomic list pages and read-only transactions', tiny: '--seconds 1' },
   redis: { module: 'redis', about: 'large collections and scripts', tiny: '--seconds 1 --rounds 1' },

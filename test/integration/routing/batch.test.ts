@@ -96,6 +96,24 @@ describe('a batch', () => {
     expect(values(await batch(cluster, at, [get('a'), get('b')]))).toEqual(['1', '1']);
   });
 
+  it('resends its keyed operations while the leader is silent', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+    const at = followerOf(cluster, 1);
+    await cluster.put(at, 'a', '0');
+    const { call: send } = Rpc.prototype;
+    let attempts = 0;
+    vi.spyOn(Rpc.prototype, 'call').mockImplementation(function (this: Rpc, ...call) {
+      if (call[1] !== Method.Write || attempts++ > 0) send.apply(this, call);
+    });
+    const results = await batch(
+      cluster,
+      at,
+      [incr('a'), { op: 'incr', key: 'b', idempotency_key: 'i' }],
+      '?timeout=8s',
+    );
+    expect(statuses(results)).toEqual([504, 200]);
+  });
+
   it('is retried as a whole after a lost reply', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     const at = followerOf(cluster, 1);

@@ -105,10 +105,7 @@ describe('a batch', () => {
     expect(lastIndexes(cluster)).toEqual(before.map((index) => index + 1));
   });
 
-  it.each([
-    ['expects', 0, [7, 5]],
-    ['does not expect', 100, [12, 4]],
-  ])('completes writes over large stored values that the leader %s', async (_, smallKeys, joined) => {
+  it.each([0, 100])('completes writes over large stored values among %i small ones', async (smallKeys) => {
     const cluster = await quietCluster(1);
     const keys = numbered('{tag}', 12);
     for (const key of keys) await cluster.put('n1', key, 'x'.repeat(1024 * 1024));
@@ -118,7 +115,7 @@ describe('a batch', () => {
     expect((await batch(cluster, 'n2', deletes)).map(({ deleted }) => deleted)).toEqual(keys.map(() => true));
     expect(cluster.shard(1).servedTotals().keys).toBe(smallKeys);
     const weights = screen.mock.calls.map(([data]) => cluster.shard(1).weigh(data));
-    expect(weights.filter((writes) => writes > 1)).toEqual(joined);
+    expect(weights.filter((writes) => writes > 1)).toEqual([12, 4]);
   });
 });
 

@@ -1,7 +1,7 @@
 /**
  * Routes the writes of a batch as one operation per shard, which becomes one log entry. An election or a busy leader
  * makes the router retry it as a whole. A write is routed by itself only if it fares differently from the others: its
- * slot has moved, its key is locked, or the shard refuses new data but not deletions.
+ * slot has moved, its key is locked, the shard refuses new data but not deletions, or only it is safe to repeat.
  */
 import type { Clock, GroupId } from '../../../raft/index.ts';
 import { shardName, slotOfKey } from '../../../shardctrl/index.ts';
@@ -15,6 +15,8 @@ import { withCounter, writeOutcome } from './outcomes.ts';
 interface Write {
   readonly request: KvWrite;
   readonly done: (outcome: KvOutcome) => void;
+  /** The write has been routed by itself, so its outcome no longer comes from the batch. */
+  isDetached: boolean;
 }
 
 /** The writes of one operation. */
@@ -36,8 +38,7 @@ interface JoinedWritesOptions {
 /** Collects the writes that one batch starts during the current event. They have the same deadline. */
 export class JoinedWrites {
   readonly #options: JoinedWritesOptions;
-  /** By shard. It is negative for writes that must not be repeated, which would keep the others from being retried. */
-  readonly #groups = new Map<number, Write[]>();
+  readonly #groups = new Map<GroupId, Write[]>();
 
   constructor(options: JoinedWritesOptions) {
     this.#options = options;
@@ -45,13 +46,12 @@ export class JoinedWrites {
 
   add(request: KvWrite, context: RequestContext, done: Write['done']): void {
     const { maps } = this.#options;
-    if (levelOfCommand(request) > maps.level) return this.#start({ writes: [{ request, done }] }, context);
+    if (levelOfCommand(request) > maps.level)
+      return this.#start({ writes: [{ request, done, isDetached: false }] }, context);
     if (this.#groups.size === 0) void Promise.resolve().then(() => this.#flush(context));
     const shard = maps.ownerOf(slotOfKey(request.key));
-    const name = isRepeatable(request, context) ? shard : -1 - shard;
-    const group = this.#groups.get(name);
-    if (group === undefined) this.#groups.set(name, [{ request, done }]);
-    else group.push({ request, done });
+    const write = { request, done, isDetached: false };
+    if (!this.#groups.get(shard)?.push(write)) this.#groups.set(shard, [write]);
   }
 
   #flush(context: RequestContext): void {
@@ -68,8 +68,14 @@ export class JoinedWrites {
       operation = new Operation(request, context, encodeCommand(request, 0), clock, done as (outcome: Outcome) => void);
     } else {
       const command = encodeCommand({ kind: 'batch', writes: writes.map((write) => write.request) }, 0);
-      const isIdempotent = isRepeatable(request, context);
-      const batch = { kind: 'batch', key: request.key, writes: writes.length, isIdempotent } as const;
+      const repeatable = writes.filter((write) => isRepeatable(write.request, context));
+      const batch = {
+        kind: 'batch',
+        key: request.key,
+        writes: writes.length,
+        isIdempotent: repeatable.length === writes.length,
+        retryPart: () => this.#startSingly(repeatable, operation, true),
+      } as const;
       operation = new Operation(batch, context, command, clock, (outcome) => {
         const ended = outcome as CommandOutcome;
         if (ended.kind === 'applied') return this.#onApplied(operation, ended, writes.concat(waiting));
@@ -88,11 +94,12 @@ export class JoinedWrites {
     const mayBeApplied = earlier.maybeApplied > 1;
     results.forEach((own, i) => {
       const write = writes[i]!;
+      if (write.isDetached) return;
       const outcome = outcomeOf(write.request, own, shard, mayBeApplied);
       if (outcome === null) this.#startSingly([write], earlier, mayBeApplied);
       else write.done(outcome);
     });
-    const rest = writes.slice(results.length);
+    const rest = writes.slice(results.length).filter(({ isDetached }) => !isDetached);
     if (rest.length === 0 || results.length === 0) return this.#startSingly(rest, earlier, mayBeApplied);
     // The shard ends a batch early at large records, so that other requests wait for one entry at most. Sending all of
     // the rest each time would put most values into the log many times.
@@ -103,13 +110,21 @@ export class JoinedWrites {
   #onFailed(operation: Operation, error: ApiError, writes: readonly Write[]): void {
     const mayBeApplied = operation.maybeApplied > 0;
     const hasTime = this.#options.clock.monotonicMs() < operation.deadlineMs;
-    if (hasTime && (operation.isIdempotent || !mayBeApplied)) return this.#startSingly(writes, operation, mayBeApplied);
-    for (const { request, done } of writes)
-      done({ kind: 'failed', error: 'slot' in error ? { ...error, slot: slotOfKey(request.key) } : error });
+    for (const write of writes) {
+      const { request, done, isDetached } = write;
+      if (hasTime && (!mayBeApplied || isRepeatable(request, operation.context)))
+        this.#startSingly([write], operation, mayBeApplied);
+      else if (!isDetached)
+        done({ kind: 'failed', error: 'slot' in error ? { ...error, slot: slotOfKey(request.key) } : error });
+    }
   }
 
   #startSingly(writes: readonly Write[], earlier: Operation, mayBeApplied: boolean): void {
-    for (const write of writes) this.#start({ writes: [write], earlier, mayBeApplied }, earlier.context);
+    for (const write of writes) {
+      if (write.isDetached) continue;
+      write.isDetached = true;
+      this.#start({ writes: [write], earlier, mayBeApplied }, earlier.context);
+    }
   }
 }
 

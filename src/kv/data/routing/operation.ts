@@ -8,6 +8,7 @@ import type {
   Idempotency,
   KvOutcome,
   KvRequest,
+  KvWrite,
   ReadMode,
   RequestContext,
   TxnOutcome,
@@ -16,7 +17,6 @@ import { MAX_STALENESS_MS } from '../../api/limits/cluster-limits.ts';
 import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.ts';
 import { addsData, type KvResult, type TxnPart } from '../../storage/store/index.ts';
 import type { Bundler } from './bundle.ts';
-import type { JoinedWrites } from './joined-writes.ts';
 
 /** A transaction, routed like a write to its anchor key. */
 export interface RoutedTxn {
@@ -38,6 +38,8 @@ interface RoutedBatch {
   readonly key: Buffer;
   readonly writes: number;
   readonly isIdempotent: boolean;
+  /** Called instead of a retry unless the batch is idempotent, because some of its writes may be. */
+  readonly retryPart: () => void;
 }
 
 export type CommandOutcome =
@@ -90,7 +92,7 @@ export function sessionIndexOf({ consistency }: ReadMode, { session }: RequestCo
 /** What the operations of one batch share. */
 export interface SharedBatch {
   readonly reads: Bundler;
-  readonly writes: Pick<JoinedWrites, 'add'>;
+  readonly writes: { add(request: KvWrite, context: RequestContext, done: (outcome: KvOutcome) => void): void };
   /** The outcome of all further reads once the response is full; until then null. */
   overflow: KvOutcome | null;
 }

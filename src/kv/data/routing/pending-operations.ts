@@ -181,7 +181,6 @@ export class PendingOperations {
    */
   #mayRetry(operation: Operation, nowMs: number): boolean {
     if (!operation.inFlight) return true;
-    if (!operation.isIdempotent) return false;
     const { shard, to, maybeApplied, retryAtMs } = operation;
     const { self, leaders, attemptMs } = this.#options;
     if (!operation.isWrite) return true;
@@ -206,7 +205,8 @@ export class PendingOperations {
       } else if (now - operation.startedMs >= CANCELLABLE_MS && operation.context.isCancelled?.()) {
         this.#cancel(operation);
       } else if (operation.retryAtMs <= now && this.#mayRetry(operation, now)) {
-        this.attemptNow(operation);
+        if (!operation.inFlight || operation.isIdempotent) this.attemptNow(operation);
+        else if (operation.request.kind === 'batch') operation.request.retryPart();
       }
     }
     if (this.#active.size > 0 && !this.#closed) {
