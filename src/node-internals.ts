@@ -3,7 +3,7 @@
  * something that the public interface cannot. test/node-internals.test.ts fails if a version of Node.js behaves otherwise.
  */
 import type { EventEmitter } from 'node:events';
-import type { Server as HttpServer, ServerResponse } from 'node:http';
+import type { ServerResponse } from 'node:http';
 import { Server, Socket } from 'node:net';
 import type { Server as TlsServer } from 'node:tls';
 
@@ -73,6 +73,6 @@ export function closeAfter(res: ServerResponse): void {
 }
 
 /** Like `server.close`, but leaves idle connections open. `done` is called when all connections have closed. */
-export function stopAccepting(server: HttpServer, done: (error?: NodeJS.ErrnoException) => void): void {
+export function stopAccepting(server: Server, done: (error?: NodeJS.ErrnoException) => void): void {
   Server.prototype.close.call(server, done);
 }

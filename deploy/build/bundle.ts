@@ -70,6 +70,7 @@ const { outputFiles, metafile } = await build({
   entryPoints: {
     main: 'src/kv/cli/main.ts',
     embedded: 'src/kv/node/embedded/index.ts',
+    'node-worker': 'src/kv/cli/node/node-worker.ts',
     'log-worker': 'src/raft/log/log-worker.ts',
     'script-worker': 'src/kv/redis/scripts/script-worker.ts',
   },

@@ -22,6 +22,7 @@ const SET_BY_CHART = {
   bootstrap: true,
   join: true,
   insecure: true,
+  workers: true,
 } as const;
 
 /** Returns the contents of the generated files by name. Of values.schema.json, only `config` is generated. */

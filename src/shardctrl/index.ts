@@ -15,6 +15,7 @@ export { lostReplicas, type RebuildStatus, rebuildView } from './membership/rebu
 export * from './membership/stop-safety.ts';
 export * from './membership/surviving-majority.ts';
 export * from './membership/tolerance.ts';
+export * from './membership/worker-count.ts';
 export { PlanDriver } from './migration/plan-driver.ts';
 export * from './model/access.ts';
 export * from './model/driver-settings.ts';
@@ -36,6 +37,7 @@ export * from './model/slot-stats.ts';
 export * from './model/slots.ts';
 export * from './model/verification.ts';
 export * from './planner/draft-forecast.ts';
+export { replicaCounts } from './planner/placement.ts';
 export * from './planner/plan-draft.ts';
 export * from './planner/plan-forecast.ts';
 export * from './planner/receipt-audit.ts';

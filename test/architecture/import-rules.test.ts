@@ -40,7 +40,7 @@ const ADAPTERS = [
   /^src\/kv\/redis\/(redis-api|scripts\/script-(thread|worker)|connections\/connection)\.ts$/,
   /^src\/kv\/client\/(transport\/.*|system-ports)\.ts$/,
   /^src\/kv\/(auth\/token-files|config\/((config|secret)-file|home-path|resources\/process-limits)|telemetry\/telemetry)\.ts$/,
-  /^src\/kv\/node\/(address-file|data-dir|disk-probe|disk-reserve|marker-files|identity|listeners|quarantine|start-node|system-ports)\.ts$/,
+  /^src\/kv\/node\/(address-file|data-dir|disk-probe|disk-reserve|marker-files|identity|listeners|quarantine|start-node|system-ports|workers\/.*)\.ts$/,
 ];
 const IO_MODULE =
   /^(node:(fs|net|https?|tls|dgram|child_process|worker_threads|os)\b|(level|express|axios|ioredis|undici)$|@opentelemetry\/(sdk|exporter))/;
@@ -48,7 +48,7 @@ const NONDETERMINISTIC_CALL =
   /^(new Date\(\)|(Date\.now|performance\.now|Math\.random|set(Timeout|Interval|Immediate)|random(UUID|Bytes))\()/;
 /** Helpers without dependencies, which any module may import directly. */
 const STANDALONE =
-  /^src\/(crc|file-system|node-internals|seeded-random|shardctrl\/model\/(slots|slot-ranges|feature-level|drain-check)|raft\/(byte-reader|sorted-rows|transport\/address))\.ts$/;
+  /^src\/(crc|file-system|node-internals|seeded-random|shardctrl\/model\/(slots|slot-ranges|feature-level|drain-check)|raft\/(byte-reader|sorted-rows|transport\/(address|worker-id)))\.ts$/;
 
 /** Returns what a file imports (repository paths or package names) and the text of its calls. */
 function scan(file: string): { file: string; text: string; imports: string[]; calls: string[] } {

@@ -35,6 +35,8 @@ export class SimMachine {
   // Settings, used from the next start.
   address: string;
   labels: Readonly<Record<string, string>> = {};
+  /** The setting of this worker's node. */
+  workers = 1;
   /** The feature level of the build. */
   supportedLevel = NEWEST_LEVEL;
   auth: NodeSetup['auth'];
@@ -95,6 +97,7 @@ export class SimMachine {
     const node = await ClusterNode.start(
       {
         self: { id, http: `${id}:80`, peer: address, labels, incarnation },
+        workers: this.workers,
         clusterId: this.clusterId,
         supportedLevel: this.supportedLevel,
         minLevel: this.minLevel,

@@ -13,6 +13,7 @@ import {
   MAX_CLUSTER_SHARDS,
   MAX_CLUSTER_TEXT_LENGTH,
   MAX_PLAN_LATENCY_MS,
+  MAX_WORKERS,
   NODE_ID,
   READ_BYTES_DEFAULT,
   VALUE_BYTES_DEFAULT,
@@ -83,6 +84,15 @@ const filePath = z.string().min(1, { error: 'must be a file path' });
 
 const addressPair = z.strictObject({ http: address.optional(), peer: address.optional() });
 
+const isWorkerCount = (value: unknown): boolean => /^[1-9]\d*$/.test(`${value}`) && Number(value) <= MAX_WORKERS;
+
+const workers = z
+  .unknown()
+  .refine((value) => value === 'auto' || (typeof value !== 'object' && isWorkerCount(value)), {
+    error: `must be auto or an integer from 1 to ${MAX_WORKERS}`,
+  })
+  .transform((value) => (value === 'auto' ? value : Number(value)));
+
 /** Applied to the file's content after environment variables and flags are merged into it. */
 export const configSchema = z.strictObject({
   id: nodeId,
@@ -114,6 +124,7 @@ export const configSchema = z.strictObject({
     .optional(),
   insecure: z.boolean().default(false),
   memory: size('256MiB').optional(),
+  workers: workers.default(1),
   raft: z
     .strictObject({
       heartbeat_ms: integer(5, 60_000).default(100),
@@ -290,10 +301,6 @@ export function checkCombinations(
     return `advertise.peer: must be an address that nodes can reach, not ${advertise.peer}`;
   return checkJoin(config) ?? checkBootstrap(config) ?? checkExposure(config, listen);
 }
-
-/** One replica per node is fastest: another Raft group on the same event loop only makes the batches smaller. */
-export const defaultShardsOf = (nodes: Readonly<Record<string, string>>): number =>
-  Math.max(1, Math.floor(Object.keys(nodes).length / DEFAULT_REPLICAS));
 
 /** The initial number of replicas per shard. */
 export const replicasOf = (bootstrap: {

@@ -48,6 +48,7 @@ export const SETTINGS: readonly Setting[] = [
   { path: 'tls.api_key_file', kind: 'path', describe: 'Private key of tls.api_cert_file' },
   { path: 'insecure', kind: 'boolean', describe: 'Allow listening beyond loopback without TLS and authentication' },
   { path: 'memory', kind: 'size', describe: "Memory to plan for, e.g. 512MiB (default: the container's limit)" },
+  { path: 'workers', kind: 'text', describe: 'Processes of the node: 1 to 64, or auto for one per two cores' },
   { path: 'raft.heartbeat_ms', kind: 'integer', describe: 'Heartbeat interval' },
   { path: 'raft.election_timeout_ms', kind: 'integer', describe: 'Election timeout' },
   { path: 'raft.slow_margin_ms', kind: 'integer', describe: 'Extra delay that does not make a node slow' },

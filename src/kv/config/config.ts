@@ -2,6 +2,7 @@
  * Loads node configuration. Precedence per setting: flag, environment, file, default. Records the source of each value
  * for `quorate config print`. See docs/operators/configuration.md.
  */
+import { isLoopback, parseAddress } from '../../raft/transport/address.ts';
 import { DEFAULT_LATENCY_MS } from '../api/limits/cluster-limits.ts';
 import { type ConfigContent, readConfigFile } from './config-file.ts';
 import {
@@ -9,7 +10,6 @@ import {
   type CheckedConfig,
   checkCombinations,
   configSchema,
-  defaultShardsOf,
   describeIssue,
   type LogLevel,
   replicasOf,
@@ -23,6 +23,7 @@ import {
   unknownVariable,
 } from './config-settings.ts';
 import { expandHome } from './home-path.ts';
+import { checkWorkers, initialShardsOf } from './workers.ts';
 
 export type { LogLevel } from './config-schema.ts';
 
@@ -36,7 +37,8 @@ export interface AddressPair {
 export interface BootstrapConfig {
   /** Peer address (`host:port`) by node ID, including this node. */
   readonly nodes: Readonly<Record<string, string>>;
-  readonly shards: number;
+  /** Null means one for every three workers. */
+  readonly shards: number | null;
   /** Replicas per shard. Null means min(3, nodes), growing to three as nodes join. */
   readonly replicas: number | null;
   readonly autoReplace: boolean;
@@ -68,6 +70,7 @@ export interface NodeConfig {
   readonly tls: TlsFiles | null;
   /** Absent if it follows the container's limit. */
   readonly memoryBytes?: number | undefined;
+  readonly workers: number | 'auto';
   readonly raft: {
     readonly heartbeatMs: number;
     readonly electionTimeoutMs: number;
@@ -214,24 +217,33 @@ function membershipOf(checked: CheckedConfig): Pick<NodeConfig, 'bootstrap' | 'j
   if (bootstrap === undefined) return { bootstrap: null, join: checked.join };
   const { nodes, replicas = null, auto_join: autoJoin, auto_replace: autoReplace } = bootstrap;
   if (autoJoin && !Object.hasOwn(nodes, checked.id)) return { bootstrap: null, join: Object.values(nodes) };
-  const shards = bootstrap.shards ?? defaultShardsOf(nodes);
+  const shards = bootstrap.shards ?? null;
   return { bootstrap: { nodes, shards, replicas, autoReplace, autoSplitBytes: checked.defaults.auto_split }, join: [] };
+}
+
+function labelsOf({ labels }: CheckedConfig, advertise: AddressPair): NodeConfig['labels'] {
+  // Nodes with the same address fail together. A loopback address is that of a test, whose nodes stand for hosts.
+  const { host } = parseAddress(advertise.peer)!;
+  // A template such as `zone=$(ZONE)` gives an empty value where there are no zones, which must not count as a zone.
+  const given = Object.entries(labels).filter(([, value]) => value !== '');
+  return { ...(!isLoopback(host) && { host }), ...Object.fromEntries(given) };
 }
 
 function toNodeConfig(checked: CheckedConfig): NodeConfig {
   const { http = '127.0.0.1:7001', peer = '127.0.0.1:7101', redis } = checked.listen;
   const listen = { http, peer, ...(redis !== undefined && { redis }) };
+  const advertise = { http: checked.advertise.http ?? listen.http, peer: checked.advertise.peer ?? listen.peer };
   const { raft, limits, defaults } = checked;
   return {
     id: checked.id,
     dataDir: checked.data_dir,
     listen,
-    advertise: { http: checked.advertise.http ?? listen.http, peer: checked.advertise.peer ?? listen.peer },
-    // A template such as `zone=$(ZONE)` gives an empty value where there are no zones, which must not count as a zone.
-    labels: Object.fromEntries(Object.entries(checked.labels).filter(([, value]) => value !== '')),
+    advertise,
+    labels: labelsOf(checked, advertise),
     ...membershipOf(checked),
     tls: tlsFilesOf(checked),
     memoryBytes: checked.memory,
+    workers: checked.workers,
     raft: {
       heartbeatMs: raft.heartbeat_ms,
       electionTimeoutMs: raft.election_timeout_ms,
@@ -264,7 +276,12 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
 /** Returns the effective configuration under the file's field names. */
 function effectiveValues(checked: CheckedConfig, config: NodeConfig): Fields {
   const { listen, advertise, tls } = config;
-  const initial = config.bootstrap && { shards: config.bootstrap.shards, replicas: replicasOf(config.bootstrap) };
+  // With `auto`, the default depends on the hosts.
+  const shards =
+    config.bootstrap && config.workers !== 'auto'
+      ? initialShardsOf(config.bootstrap, config.workers)
+      : config.bootstrap?.shards;
+  const initial = config.bootstrap && { shards: shards ?? undefined, replicas: replicasOf(config.bootstrap) };
   const bootstrap = { ...bootstrapOf(checked), ...initial };
   const { latencyMs, latencyPercent } = config.throttle;
   const throttle = { ...checked.throttle, latency_ms: latencyMs || undefined, latency_percent: latencyPercent };
@@ -292,7 +309,9 @@ export function loadNodeConfig(sources: ConfigSources): LoadedConfig {
     return { ok: false, error: place + describeIssue(unknown ?? issues[0]!) };
   }
   const config = toNodeConfig(checked.data);
-  const conflict = checkCombinations(checked.data, config.listen, config.advertise);
+  const conflict =
+    checkCombinations(checked.data, config.listen, config.advertise) ??
+    (config.workers === 'auto' ? null : checkWorkers(config, config.workers));
   if (conflict !== null) return { ok: false, error: conflict };
 
   const values = effectiveValues(checked.data, config);

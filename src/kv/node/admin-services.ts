@@ -103,6 +103,7 @@ export class AdminServices {
     return new ControllerLeaderTasks({
       ...context,
       self: setup.self,
+      workers: setup.workers ?? 1,
       bootstrap: setup.bootstrap,
       defaultRebuildAfterMs: setup.defaultRebuildAfterMs,
       supportedLevel: context.levels.supported,

@@ -202,6 +202,11 @@ export class ClusterNode {
     return this.stopGuard.prepare(limitMs, waitsForMembers).catch(this.#context.failed);
   }
 
+  /** Tells the peers that this worker is about to stop, while another worker of its node runs `prepareStop`. */
+  announceStop(): void {
+    this.#context.liveness.markStopping();
+  }
+
   /** Returns the reason to reject an incoming connection from the node, or null. */
   admit(peer: Identity): Admission {
     return this.#peers.manager.admit(peer);

@@ -1,9 +1,10 @@
 /**
- * Runs the controller leader's background work: cluster bootstrap, node address updates, and the plan, membership and
+ * Runs the controller leader's background work: cluster bootstrap, updates of addresses and workers, and the plan, membership and
  * balance drivers. All of it stops when leadership is lost; the next leader resumes from the controller's log.
  */
 
 import { type DurationHistogram, every, type NodeId, type Replica, readBarrier, type Timer } from '../../raft/index.ts';
+import { inSameNode } from '../../raft/transport/worker-id.ts';
 import {
   type AutomationStatus,
   BalanceDriver,
@@ -16,6 +17,7 @@ import {
   type DriverOptions,
   followsDefaultRebuild,
   isRecovering,
+  LEVEL_6,
   type LoadPort,
   MemberDriver,
   type NodeEntry,
@@ -24,7 +26,9 @@ import {
   type ShardPort,
   sameNode,
   startUpgradeDriver,
+  workerCountCommands,
 } from '../../shardctrl/index.ts';
+import { defaultShardsFor } from '../api/limits/cluster-limits.ts';
 import type { Tracer } from '../api/telemetry/tracing.ts';
 import type { DiskSpaceGuard } from '../cluster/capacity/disk-space-guard.ts';
 import type { Components } from '../cluster/components.ts';
@@ -45,6 +49,7 @@ const STABLE_AFTER_MS = 10_000;
 interface ControllerLeaderTasksOptions
   extends Components<'clock' | 'random' | 'host' | 'maps' | 'liveness' | 'health' | 'event'> {
   readonly self: NodeEntry;
+  readonly workers: number;
   readonly proposalClock: ProposalClock;
   readonly shards: ShardPort;
   readonly loads: LoadPort;
@@ -140,6 +145,8 @@ export class ControllerLeaderTasks {
       if (current === undefined || current.incarnation !== known.incarnation || sameNode(current, known)) continue;
       await this.#propose(replica, { kind: 'register_node', node: current });
     }
+    for (const command of workerCountCommands(map, (node) => this.#workersOf(node)))
+      await this.#propose(replica, command);
     const [settings, rebuildAfterMs] = [machine.settings(), this.#options.defaultRebuildAfterMs];
     if (rebuildAfterMs === undefined || rebuildAfterMs === settings.rebuildAfterMs) return;
     if (this.#options.maps.levelError === null && followsDefaultRebuild(settings))
@@ -153,12 +160,19 @@ export class ControllerLeaderTasks {
     return liveness.state(node) === 'healthy' ? liveness.lastHeartbeat(node)?.node : undefined;
   }
 
+  #workersOf(node: NodeId): number | null {
+    const { self, workers, liveness } = this.#options;
+    if (inSameNode(node, self.id)) return workers;
+    return liveness.state(node) === 'healthy' ? (liveness.lastHeartbeat(node)!.workers ?? 1) : null;
+  }
+
   /** Proposes the first map once every initial member has sent a heartbeat, because the map needs their labels. */
   async #bootstrap(replica: Replica): Promise<void> {
     const { bootstrap, self, liveness, random, initialMembers } = this.#options;
     // The first entry sets the controller's clock.
     if (bootstrap === null || !this.#options.proposalClock.isSynced) return;
     const nodes: NodeEntry[] = [];
+    const siblings: NodeEntry[] = [];
     for (const id of [...bootstrap.nodes.keys()].sort()) {
       const heartbeat = liveness.lastHeartbeat(id);
       const node = id === self.id ? self : heartbeat?.node;
@@ -166,13 +180,16 @@ export class ControllerLeaderTasks {
       if (node === undefined || (id !== self.id && heartbeat?.clusterId !== null)) return;
       // The heartbeat may come from a wiped node, which must not inherit the replicas of its predecessor.
       nodes.push({ ...node, incarnation: initialMembers.incarnations?.[id] ?? node.incarnation });
+      siblings.push(...((id === self.id ? bootstrap : heartbeat)?.siblings ?? []));
     }
-    const { shards, replicas, autoSplitBytes } = bootstrap;
+    const levels = nodes.flatMap(({ id }) => liveness.lastHeartbeat(id)?.supportedLevel ?? []);
+    const level = Math.min(this.#options.supportedLevel, ...levels);
+    if (level >= LEVEL_6) nodes.push(...siblings);
+    const { replicas, autoSplitBytes } = bootstrap;
+    const shards = bootstrap.shards ?? defaultShardsFor(nodes.length);
     const attempt = JSON.stringify({ nodes, shards, replicas });
     if (attempt === this.#rejectedBootstrap) return;
     const clusterId = Array.from({ length: 32 }, () => Math.floor(random.next() * 16).toString(16)).join('');
-    const levels = nodes.flatMap(({ id }) => liveness.lastHeartbeat(id)?.supportedLevel ?? []);
-    const level = Math.min(this.#options.supportedLevel, ...levels);
     const proposed = await this.#propose(replica, {
       kind: 'init',
       clusterId,

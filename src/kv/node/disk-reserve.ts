@@ -21,22 +21,25 @@ const LOW_FOR_MS = 1_500;
 const RETRY_MS = 1_000;
 
 /** A quarter of the data, in powers of two so that it rarely changes. */
-function wantedBytes(dataBytes: number, diskBytes: number): number {
+function wantedBytes(dataBytes: number, diskBytes: number, workers: number): number {
   const bytes = Math.max(MIN_BYTES, 2 ** Math.floor(Math.log2(dataBytes / 4)));
-  return Math.floor(Math.min(bytes, MAX_BYTES, diskBytes / 16));
+  return Math.floor(Math.min(bytes, MAX_BYTES / workers, diskBytes / 16 / workers));
 }
 
 export class DiskReserve {
   /** True from a release until the reserve is restored. Only this reveals a quota, which the free space does not show. */
   isSpent = false;
   readonly #directory: string;
+  readonly #workers: number;
   /** Null until the file has been examined. */
   #heldBytes: number | null = null;
   #releases = 0;
   #lowSinceMs = Number.POSITIVE_INFINITY;
   #retryAtMs = 0;
 
-  constructor(dataDir: string) {
+  /** @param workers how many workers share the disk. Together they reserve no more than one would. */
+  constructor(dataDir: string, workers = 1) {
+    this.#workers = workers;
     this.#directory = join(dataDir, 'reserve');
   }
 
@@ -76,7 +79,7 @@ export class DiskReserve {
     const [heldBytes, nowMs] = [this.#heldBytes, performance.now()];
     this.#lowSinceMs = space.freeBytes < heldBytes ? Math.min(this.#lowSinceMs, nowMs) : Number.POSITIVE_INFINITY;
     if (isNeeded || nowMs - this.#lowSinceMs >= LOW_FOR_MS) return this.release();
-    const bytes = wantedBytes(dataBytes, space.totalBytes);
+    const bytes = wantedBytes(dataBytes, space.totalBytes, this.#workers);
     // The reserve grows with the data, as after a rebuild. That must not take the last space below the write limit.
     const neededBytes = (heldBytes === 0 ? 1 : 4) * (bytes - heldBytes);
     const isDue = bytes > heldBytes ? spareBytes(space) >= neededBytes : bytes < heldBytes / 2 || bytes <= MIN_BYTES;

@@ -135,6 +135,14 @@ export function openIdentity(dataDir: string, id: string): Identity {
   };
 }
 
+/** Reads the identity without creating one. Returns null if there is none, and throws if the file is invalid. */
+export function peekIdentity(dataDir: string): Pick<Identity, 'incarnation' | 'clusterId'> | null {
+  const file = join(dataDir, 'node.json');
+  if (!existsSync(file)) return null;
+  const { incarnation, cluster_id: clusterId } = parseFile(file, readFileSync(file, 'utf8'), identitySchema);
+  return { incarnation, clusterId };
+}
+
 /** True if the log directory contains a segment. An empty volume may still hold other entries. */
 export const hasLog = (directory: string): boolean =>
   existsSync(directory) && readdirSync(directory).some((name) => name.endsWith('.wal'));

@@ -2,15 +2,17 @@
 
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
-import type { AddressInfo, Server } from 'node:net';
+import type { Server } from 'node:net';
 import { DEFAULT_LIMITS, openTcpTransport, type TcpTransportOptions } from '../../raft/index.ts';
-import { isLoopback, parseAddress } from '../../raft/transport/address.ts';
+import { type HostPort, isLoopback, parseAddress } from '../../raft/transport/address.ts';
+import { workerNumberOf } from '../../raft/transport/worker-id.ts';
 import type { Tracer } from '../api/telemetry/tracing.ts';
 import type { NodeConfig } from '../config/config.ts';
 import type { Budget } from '../config/resources/budget.ts';
 import { readVersion } from '../config/resources/version.ts';
 import { ClientGate } from '../server/admission/client-gate.ts';
 import { MAX_CLOSING_MS } from '../server/admission/connection-drain.ts';
+import { SiblingUsage } from '../server/admission/sibling-usage.ts';
 import type { ApiCertificate } from '../server/admission/tls-handshakes.ts';
 import { API_OPERATIONS } from '../server/http/data/routes.ts';
 import { createHttpApi, type HttpApi } from '../server/http/http-api.ts';
@@ -23,6 +25,9 @@ import { logTransportEvent } from '../telemetry/transport-log.ts';
 import type { ClusterNode } from './cluster-node.ts';
 import type { Lifecycle } from './lifecycle.ts';
 import { systemClock, systemRandom } from './system-ports.ts';
+import { type Port, SharedPorts } from './workers/shared-ports.ts';
+import type { SupervisorLink } from './workers/supervisor-link.ts';
+import { readinessOfNode } from './workers/worker-services.ts';
 
 /** Beyond this queue, the kernel drops connection attempts, and clients repeat them only after 1, 3, 7 and 15 s. */
 const LISTEN_BACKLOG = 4_096;
@@ -58,13 +63,15 @@ interface ClientListenerOptions {
   readonly log: NodeLogger;
   readonly certificate: ApiCertificate | undefined;
   readonly lifecycle: Lifecycle;
+  readonly link: SupervisorLink | undefined;
 }
 
 export interface ClientListeners {
   /** URLs. */
   readonly http: string;
   readonly redis: string | null;
-  readonly connections: ClientGate['connections'];
+  readonly gate: ClientGate;
+  readonly ports: SharedPorts;
   setCertificate(certificate: ApiCertificate): void;
   /** Turns the node unready for a shutdown. Resolves once no load balancer should send it new connections. */
   leaveService(): Promise<void>;
@@ -72,10 +79,17 @@ export interface ClientListeners {
 
 /** Opens the listeners for clients, which `lifecycle` closes. */
 export async function listenClients(options: ClientListenerOptions): Promise<ClientListeners> {
-  const { config, budget, node, telemetry, tracer, log, certificate, lifecycle } = options;
+  const { config, budget, node, telemetry, tracer, log, certificate, lifecycle, link } = options;
   const { valueBytes, inflightBytes } = config.limits;
   const isSecure = config.tls !== null || config.auth !== null;
-  const gate = new ClientGate(inflightBytes ?? budget.inflightBytes, isSecure, () => node.host.maxMessageAgeMs());
+  const siblings =
+    link && new SiblingUsage(link.assignment.workers, (usage) => void link.channel.call('shareUsage', usage));
+  const gate = new ClientGate(
+    inflightBytes ?? budget.inflightBytes,
+    isSecure,
+    () => node.host.maxMessageAgeMs(),
+    siblings,
+  );
   telemetry.register(admissionMetrics(gate.clients));
   const { requests: metrics } = node.monitor;
   const shared = { kv: node.kv, auth: node.auth, gate, certificate, log, metrics, tracer };
@@ -88,12 +102,15 @@ export async function listenClients(options: ClientListenerOptions): Promise<Cli
   lifecycle.onStop((graceful) => Promise.all(apis.map((api) => api.close(graceful ? MAX_CLOSING_MS : 0))));
   const secure = certificate === undefined ? '' : 's';
 
+  const listeners: Port[] = [];
   let redis: string | null = null;
   if (config.listen.redis !== undefined) {
     const { createRedisApi, REDIS_OPERATIONS } = await import('../redis/redis-api.ts');
     for (const operation of REDIS_OPERATIONS) metrics.declare(operation);
     const redisApi = createRedisApi({ ...shared, clock: systemClock, valueBytes, version: readVersion() });
-    redis = `redis${secure}://${await listen(redisApi.server, await resolve(config.listen.redis), log)}`;
+    const address = await resolve(config.listen.redis);
+    redis = `redis${secure}://${addressText(address)}`;
+    listeners.push(portOf(redisApi.server, address, log));
     apis.push(redisApi);
     node.health.onPoll(redisApi.catchUp);
     telemetry.register(redisMetrics({ ...redisApi.statistics, broadcasts: node.broadcaster.counts }));
@@ -108,15 +125,22 @@ export async function listenClients(options: ClientListenerOptions): Promise<Cli
     admin: node.admin,
     config: { valueBytes, cors, hosts: allowedHosts(config, httpAddress.host) },
     prometheus: telemetry.prometheus,
+    ...(link && { worker: workerNumberOf(config.id), readiness: readinessOfNode(link, node) }),
   });
-  const http = `http${secure}://${await listen(httpApi.server, httpAddress, log)}`;
+  const http = `http${secure}://${addressText(httpAddress)}`;
   apis.push(httpApi);
+  const ports = new SharedPorts([...listeners, portOf(httpApi.server, httpAddress, log)]);
+  await ports.set(link?.directive.accepts ?? true);
 
   const setCertificate = (next: ApiCertificate): void => {
     for (const api of apis) api.setCertificate(next);
   };
   const updateDrain = (): void =>
-    gate.drain.update(node.service, node.service.isClusterStopping ? 0 : config.http.unreadyDelayMs);
+    gate.drain.update(
+      node.service,
+      node.service.isClusterStopping ? 0 : config.http.unreadyDelayMs,
+      !ports.isListening,
+    );
   node.health.onPoll(() => isClosed || updateDrain());
   const leaveService = async (): Promise<void> => {
     node.service.isStopping = true;
@@ -129,21 +153,20 @@ export async function listenClients(options: ClientListenerOptions): Promise<Cli
       lifecycle.closed.catch(() => undefined),
     ]);
   };
-  return { http, redis, connections: gate.connections, setCertificate, leaveService };
+  return { http, redis, gate, ports, setCertificate, leaveService };
 }
 
-async function resolve(text: string): Promise<{ host: string; port: number }> {
+async function resolve(text: string): Promise<HostPort> {
   const { host, port } = addressOf(text);
   return { host: (await lookup(host)).address, port };
 }
 
-/** Returns the bound address as `host:port`. */
-async function listen(server: Server, address: { host: string; port: number }, log: NodeLogger): Promise<string> {
-  await once(server.listen(address.port, address.host, LISTEN_BACKLOG), 'listening');
+const addressText = ({ host, port }: HostPort): string => `${host.includes(':') ? `[${host}]` : host}:${port}`;
+
+function portOf(server: Server, { host, port }: HostPort, log: NodeLogger): Port {
   // An accept error, such as running out of file descriptors, must not crash the node.
-  server.on('error', (error) => log.warn({ err: error }, 'cannot accept a client connection'));
-  const bound = server.address() as AddressInfo;
-  return `${bound.family === 'IPv6' ? `[${bound.address}]` : bound.address}:${bound.port}`;
+  server.on('error', (error) => server.listening && log.warn({ err: error }, 'cannot accept a client connection'));
+  return { server, listen: () => once(server.listen(port, host, LISTEN_BACKLOG), 'listening') };
 }
 
 /**
@@ -162,7 +185,7 @@ export function allowedHosts(
 }
 
 /** Parses an address from the validated configuration. */
-function addressOf(text: string): { host: string; port: number } {
+function addressOf(text: string): HostPort {
   const address = parseAddress(text);
   if (address === null) throw new Error(`invariant: ${text} is not host:port`);
   return address;

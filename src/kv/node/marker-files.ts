@@ -40,6 +40,8 @@ export function loadFences(dataDir: string, own: string): Map<string, FenceKind>
 export const saveFence = (dataDir: string, incarnation: string, kind: FenceKind): void =>
   saveFile(dataDir, `${kind}-${incarnation}`, true);
 
+export const drainedFenceName = (incarnation: string): string => `drained-${incarnation}`;
+
 /** Oldest first. */
 export const loadMarkers = (dataDir: string): string[] =>
   matchFiles(dataDir, /^marker-([\w-]+)$/).map(([, name]) => name!);

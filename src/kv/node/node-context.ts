@@ -1,12 +1,14 @@
 /** Opens a node's replicas and creates the components that most of its services share. */
 
 import { type GroupId, type LogStorage, type NodeId, type PeerAddress, ReplicaHost } from '../../raft/index.ts';
+import { nodesOfWorkers } from '../../raft/transport/worker-id.ts';
 import {
   CONTROLLER_GROUP,
   ControllerStateMachine,
   controllerMembers,
   groupOf,
   NEWEST_LEVEL,
+  nodeIdsOf,
   SlotState,
 } from '../../shardctrl/index.ts';
 import { DiskSpaceGuard } from '../cluster/capacity/disk-space-guard.ts';
@@ -71,7 +73,8 @@ export async function openNodeContext(
   const maps = new ShardMapCache(levels);
   const clusterClock = new ClusterClock({
     clock,
-    nodeCount: () => maps.map?.nodes.length ?? nodeCountWithoutMap(setup),
+    self,
+    nodeCount: () => (maps.map === null ? nodeCountWithoutMap(setup) : nodeIdsOf(maps.map.nodes).length),
     highestMs: () => highestTimestamp(host),
     savedOffsetMs: setup.clockOffsetMs,
     saveOffset: saveClockOffset,
@@ -269,7 +272,7 @@ function highestTimestamp(host: ReplicaHost): number {
 /** A node that has yet to join must not take itself for a majority. */
 function nodeCountWithoutMap({ self, bootstrap, knownPeers }: NodeSetup): number {
   const others = [...(bootstrap?.nodes.keys() ?? []), ...(knownPeers?.keys() ?? [])];
-  return others.length === 0 ? Number.POSITIVE_INFINITY : new Set([self.id, ...others]).size;
+  return others.length === 0 ? Number.POSITIVE_INFINITY : nodesOfWorkers([self.id, ...others]).length;
 }
 
 function createAddressBook(setup: NodeSetup, maps: ShardMapCache): AddressBook {

@@ -59,7 +59,10 @@ export interface NodePorts {
 export interface BootstrapSpec {
   /** Peer addresses of the initial members. */
   readonly nodes: ReadonlyMap<NodeId, string>;
-  readonly shards: number;
+  /** The other workers of this node, which are members from the start too. Default: none. */
+  readonly siblings?: readonly NodeEntry[];
+  /** Null means one for every three workers. */
+  readonly shards: number | null;
   /** Replicas per shard. Null means one per node, growing to at most three as nodes join. */
   readonly replicas: number | null;
   /** The initial value of the cluster-wide setting. Default: off. */
@@ -70,6 +73,8 @@ export interface BootstrapSpec {
 
 export interface NodeSetup {
   readonly self: NodeEntry;
+  /** The `workers` setting of the node. Default: 1. */
+  readonly workers?: number;
   /** Null until the node has bootstrapped or joined a cluster. */
   readonly clusterId: string | null;
   /** The minimum feature level of the data directory; see `NodeHooks.saveMinLevel`. */

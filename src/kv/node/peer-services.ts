@@ -35,6 +35,8 @@ export class PeerServices {
       ...context,
       self: setup.self,
       clusterId: setup.clusterId,
+      workers: setup.workers ?? 1,
+      siblings: setup.bootstrap?.siblings ?? [],
       savedPeers: setup.knownPeers ?? new Map(),
       savedFences: setup.fences,
       bootstrapAddresses: setup.bootstrap?.nodes ?? new Map(),

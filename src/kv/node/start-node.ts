@@ -4,6 +4,7 @@ import { randomBytes, randomInt } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { diskSpace, every, isDiskFull, isNearlyFull, isShortOfSpace, type RaftSettings } from '../../raft/index.ts';
+import { isFirstWorker, nodeOfWorker, workerNumberOf } from '../../raft/transport/worker-id.ts';
 import type { AdminService, KvService } from '../api/index.ts';
 import { loadAuthSettings } from '../auth/token-files.ts';
 import { logLimitBytes } from '../cluster/capacity/log-memory.ts';
@@ -44,6 +45,9 @@ import type { NodeSetup } from './node-options.ts';
 import { deleteQuarantineOnceAdmitted } from './quarantine.ts';
 import { Supervisor } from './supervisor.ts';
 import { createNodeClock, systemBusyMs, systemClock, systemRandom } from './system-ports.ts';
+import type { SupervisorLink } from './workers/supervisor-link.ts';
+import { createSiblings, entryOf } from './workers/worker-config.ts';
+import { serveSupervisor } from './workers/worker-services.ts';
 
 const MIB = 1024 * 1024;
 const MAX_OPERATIONS = 20_000;
@@ -59,6 +63,8 @@ export interface StartNodeOptions {
   readonly nodesInProcess?: number;
   /** Set for `quorate dev` and embedded clusters, which do not warn about the published build of LevelDB. */
   readonly isDevelopment?: boolean;
+  /** Set in a node with several workers. The configuration must be that of its assignment. */
+  readonly link?: SupervisorLink | undefined;
 }
 
 export interface RunningNode {
@@ -79,11 +85,13 @@ export interface RunningNode {
 
 /** Resolves when the node is listening, which may be before it is ready. Releases everything if startup fails. */
 export async function startNode(config: NodeConfig, options: StartNodeOptions = {}): Promise<RunningNode> {
-  const log = options.logger ?? createStdoutLogger(config.id, config.log.level);
+  const { link } = options;
+  const log =
+    options.logger ?? createStdoutLogger(nodeOfWorker(config.id), config.log.level, link && workerNumberOf(config.id));
   const { name: leveldb } = levelBuild();
   // Outlives a reopening of the node, at which the files may be invalid.
-  const tls = config.tls && (await CredentialStore.open(config.id, config.tls));
-  const reserve = new DiskReserve(config.dataDir);
+  const tls = config.tls && (await CredentialStore.open(nodeOfWorker(config.id), config.tls));
+  const reserve = new DiskReserve(config.dataDir, link?.assignment.workers);
   const open = async (): Promise<RunningNode> => {
     const lifecycle = new Lifecycle(log);
     const node = await lifecycle
@@ -138,11 +146,14 @@ async function openNode(
   tls: CredentialStore | null,
   reserve: DiskReserve,
 ) {
+  const { link } = options;
   const events = new EventLog(config.id, systemClock, (level, text, fields) => log[level](fields, text));
   const event = events.emit;
   const fatal = (error: Error): void => lifecycle.fail(error);
   const logDirectory = join(config.dataDir, 'log');
-  const budget = new Budget(readResources(options.nodesInProcess ?? 1, config.memoryBytes));
+  const budget = new Budget(
+    readResources(options.nodesInProcess ?? 1, config.memoryBytes, link?.assignment.memoryDivisor),
+  );
   const memory = new MemoryPlan(budget.memoryBytes, Number.isFinite(config.memoryBytes ?? containerBytes()));
   const clock = createNodeClock();
   lifecycle.onStop(clock.close);
@@ -163,7 +174,14 @@ async function openNode(
   const engines = await openEngines(config, memory, reserve);
   hideData(config.dataDir, event);
   // Closed after the transport, so that peers are not left connected to a node that no longer responds.
-  const telemetry = startTelemetry(config.id, log);
+  const telemetry = startTelemetry(
+    nodeOfWorker(config.id),
+    log,
+    link && {
+      worker: workerNumberOf(config.id),
+      gather: async () => (await link.channel.call('metrics')) ?? [],
+    },
+  );
   lifecycle.onStop(() => telemetry.close());
 
   // A peer is checked only once, when it connects. Until the node exists, the saved fences must therefore reject it.
@@ -195,8 +213,9 @@ async function openNode(
     syncDurations,
   });
   const raft = raftSettingsOf(config, memory, budget);
+  const setup = setupOf(config, identity, raft, budget, link?.assignment.workers ?? 1);
   const node = await ClusterNode.start(
-    { ...setupOf(config, identity, raft, budget), fences, auth, levelDb, filterBytes: memory.filterBytes },
+    { ...setup, fences, auth, levelDb, filterBytes: memory.filterBytes },
     {
       clock,
       random: systemRandom,
@@ -248,7 +267,11 @@ async function openNode(
         return isSaved;
       },
       saveMarker: (name, isPresent) => reserve.retrying(() => saveMarker(config.dataDir, name, isPresent)),
-      saveFence: (incarnation, kind) => reserve.retrying(() => saveFence(config.dataDir, incarnation, kind)),
+      saveFence: (incarnation, kind) => {
+        reserve.retrying(() => saveFence(config.dataDir, incarnation, kind));
+        // The supervisor deletes its files, and starts it again only if the node is to have this worker.
+        if (kind === 'drained' && !isFirstWorker(config.id)) link?.stop();
+      },
     },
   );
   admitter = node;
@@ -263,7 +286,7 @@ async function openNode(
   keepAddressSaved(config.dataDir, identity, node.maps);
   deleteQuarantineOnceAdmitted(config.dataDir, identity, node.maps, event);
 
-  const listening = { config, budget, node, telemetry, log, lifecycle };
+  const listening = { config, budget, node, telemetry, log, lifecycle, link };
   const clients =
     options.http === false
       ? null
@@ -284,7 +307,14 @@ async function openNode(
   if (tls !== null) telemetry.register(tlsMetrics(tls));
 
   const { host, maps } = node;
-  const usage = new Usage({ self: config.id, budget, host, maps, connections: clients?.connections ?? null, event });
+  const usage = new Usage({
+    self: config.id,
+    budget,
+    host,
+    maps,
+    connections: clients?.gate.connections ?? null,
+    event,
+  });
   maps.onChange(() => usage.update());
   telemetry.register(processMetrics(clock, budget, usage, build === 'patched'));
   telemetry.register(memoryMetrics(node, memory, () => engines.compressionRatio()));
@@ -294,12 +324,17 @@ async function openNode(
     raft.snapshotLogBytes = Math.min(config.raft.snapshotLogBytes, logLimitBytes(sizes, memory.logBytes(host.size)));
   });
   lifecycle.onStop(() => monitor.cancel());
-  // These two run first. After a fatal error, the node must not acknowledge anything more to its peers.
-  lifecycle.onStop((graceful) => (graceful ? node.transferLeaderships() : transport.close()));
-  lifecycle.onStop((graceful) => graceful && clients?.leaveService());
   // A fatal error stops the node's clock, so the wait would never end.
   const prepareStop = (limitMs: number) =>
     Promise.race([node.prepareStop(limitMs, config.shutdown.waitForMembers), lifecycle.closed.catch(() => {})]);
+  if (link !== undefined && clients !== null) {
+    const { gate, ports } = clients;
+    serveSupervisor({ link, self: setup.self, node, gate, ports, telemetry, lifecycle, prepareStop });
+  }
+
+  // These two run first. After a fatal error, the node must not acknowledge anything more to its peers.
+  lifecycle.onStop((graceful) => (graceful ? node.transferLeaderships() : transport.close()));
+  lifecycle.onStop((graceful) => graceful && clients?.leaveService());
   return { http: clients?.http ?? null, redis: clients?.redis ?? null, kv: node.kv, admin: node.admin, prepareStop };
 }
 
@@ -347,19 +382,20 @@ function setupOf(
   identity: Identity,
   raft: RaftSettings,
   budget: Budget,
+  workers: number,
 ): Omit<NodeSetup, 'fences'> {
+  const { bootstrap } = config;
   return {
-    self: {
-      id: config.id,
-      http: config.advertise.http,
-      peer: config.advertise.peer,
-      labels: config.labels,
-      incarnation: identity.incarnation,
-    },
+    self: entryOf(config, identity.incarnation),
+    workers,
     clusterId: identity.clusterId,
     minLevel: identity.minLevel,
     clockOffsetMs: identity.clockOffsetMs,
-    bootstrap: config.bootstrap && { ...config.bootstrap, nodes: new Map(Object.entries(config.bootstrap.nodes)) },
+    bootstrap: bootstrap && {
+      ...bootstrap,
+      nodes: new Map(Object.entries(bootstrap.nodes)),
+      siblings: identity.clusterId === null ? createSiblings(config, workers) : [],
+    },
     join: config.join,
     knownPeers: identity.peers,
     markers: loadMarkers(config.dataDir),

@@ -20,3 +20,7 @@ export const isLoopback = (host: string): boolean =>
 
 /** True for a host that stands for all interfaces. */
 export const isWildcard = (host: string): boolean => host === '0.0.0.0' || host === '::';
+
+/** The address with a port that is `offset` higher. */
+export const withPortOffset = (address: string, offset: number): string =>
+  address.replace(/\d+$/, (port) => String(Number(port) + offset));

@@ -1,6 +1,7 @@
 /** Reads node identities and validity from X.509 certificates. */
 import { X509Certificate } from 'node:crypto';
 import type { NodeId } from '../core/index.ts';
+import { nodeOfWorker } from './worker-id.ts';
 
 /** No host has a name in this domain, so a CA never issues one for a web server or a client by accident. */
 export const NODE_NAME_SUFFIX = '.node.quorate.internal';
@@ -17,9 +18,9 @@ export function alternativeNames({ subjectAltName = '' }: X509Certificate): stri
   return subjectAltName.split(', ').flatMap((name) => /^(?:DNS|IP Address):(.+)$/.exec(name)?.[1] ?? []);
 }
 
-/** True if the holder may act as `node`. Wildcards and the common name do not count. */
+/** True if the holder may act as `node`. A node's certificate covers its workers. Wildcards and the common name do not count. */
 export const namesNode = (certificate: X509Certificate, node: NodeId): boolean =>
-  !node.includes('*') && alternativeNames(certificate).includes(node + NODE_NAME_SUFFIX);
+  !node.includes('*') && alternativeNames(certificate).includes(nodeOfWorker(node) + NODE_NAME_SUFFIX);
 
 export const isIssuedBy = (certificate: X509Certificate, issuer: X509Certificate): boolean =>
   certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);

@@ -119,7 +119,8 @@ export function listen(
   };
   return new Promise((resolve, reject) => {
     server.once('error', reject);
-    server.listen(at.port, at.host, () => {
+    // In a worker, `node:cluster` would otherwise accept the connections in the supervisor.
+    server.listen({ port: at.port, host: at.host, exclusive: true }, () => {
       server.off('error', reject);
       // An accept error, such as running out of file descriptors, must not crash the node.
       server.on('error', (error) => failed('', error.message));

@@ -14,6 +14,7 @@ import {
   nextShardId,
   nodesOf,
   type ShardMap,
+  workersOf,
 } from '../model/shard-map.ts';
 import { countSlots, NO_SLOTS } from '../model/slot-ranges.ts';
 import { SlotSizes } from '../model/slot-stats.ts';
@@ -62,7 +63,7 @@ export function addMissingReplicas({ map, healthy }: DemandView, headroom: Headr
     const chosen = active.filter(({ id }) => hasReplicaOn(members, id));
     const size = desiredSize(map, group, members, active);
     if (chosen.length >= size) continue;
-    const preferred = eligibleNodes(map, members);
+    const preferred = eligibleNodes(map, members, map.draining);
     // As in `drainSteps`, a drain falls back to excluded nodes.
     const relaxed = preferred.length === 0 && chosen.length < members.members.length;
     const candidates = (relaxed ? active : preferred).filter(({ id }) => healthy(id));
@@ -82,10 +83,10 @@ export function addMissingReplicas({ map, healthy }: DemandView, headroom: Headr
 const settled = (view: DemandView): Headroom =>
   addMissingReplicas(view, new Headroom(view.map, view.capacity), groupsOf(view.map));
 
-/** Says what the other nodes lack to take over the replicas of `node`, or returns null. */
-export function shortageWithout(view: DemandView, node: NodeId): string | null {
+/** Says what the other nodes lack to take over the replicas of `nodes`, or returns null. */
+export function shortageWithout(view: DemandView, ...nodes: readonly NodeId[]): string | null {
   const { map, capacity } = view;
-  const draining = [...map.draining, node];
+  const draining = [...map.draining, ...nodes.flatMap((node) => workersOf(map, node).map(({ id }) => id))];
   const groups = groupsOf(map).filter(([, members]) => draining.some((id) => hasReplicaOn(members, id)));
   const after = (changed: ShardMap) =>
     addMissingReplicas({ ...view, map: changed }, new Headroom(map, capacity), groups);

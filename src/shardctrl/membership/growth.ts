@@ -8,6 +8,7 @@ import { REPLICAS_DEFAULT } from '../model/limits.ts';
 import {
   CONTROLLER_GROUP,
   controllerSize,
+  countNodes,
   type GroupMembers,
   isMember,
   type NodeEntry,
@@ -32,8 +33,8 @@ const hasLargeShards = ({ shards }: ShardMap): boolean => shards.some(({ replica
 
 /** The number of members that a group should have if `nodes` can host it. */
 export function desiredSize(map: ShardMap, group: GroupId, entry: GroupMembers, nodes: readonly NodeEntry[]): number {
-  if (group !== CONTROLLER_GROUP) return Math.min(entry.replicas, nodes.length);
-  const size = controllerSize(nodes.length);
+  if (group !== CONTROLLER_GROUP) return Math.min(entry.replicas, countNodes(nodes));
+  const size = controllerSize(countNodes(nodes));
   if (size <= REPLICAS_DEFAULT || hasLargeShards(map)) return size;
   // With the zones a, a, a, b, c, five members would have their majority in one. Three members survive the loss of any
   // zone, and as many failed nodes as the shards do.

@@ -5,6 +5,7 @@
  */
 
 import type { GroupId, NodeId, ReplicaId } from '../../raft/index.ts';
+import { inSameNode, nodeOfWorker } from '../../raft/transport/worker-id.ts';
 import type { LeaderScope } from '../leader-scope.ts';
 import type { MemberProposal } from '../model/member-change.ts';
 import {
@@ -13,7 +14,6 @@ import {
   groupOf,
   groupsOf,
   hasMajority,
-  isMember,
   isReplacing,
   nodesOf,
   rebuildsOf,
@@ -91,8 +91,11 @@ export class InPlaceRebuilder {
   reservedGroups(view: RepairView): GroupId[] {
     const { map, healthy } = view;
     const isRunning = (node: NodeId): boolean => healthy(node) || this.#options.claimants(node).length > 0;
+    // The other workers of a replaced node start as soon as its first worker has been readmitted.
+    const isExpected = (node: NodeId): boolean =>
+      isRunning(node) || (isReplacing(map, node) && isRunning(nodeOfWorker(node)));
     return rebuildsOf(map).flatMap(({ group, node }) =>
-      isRunning(node) && !hasBetterNode(view, group, node) ? group : [],
+      isExpected(node) && !hasBetterNode(view, group, node) ? group : [],
     );
   }
 
@@ -135,7 +138,7 @@ export class InPlaceRebuilder {
 function isVacant(map: ShardMap, group: GroupId, node: NodeId): boolean {
   const [entry, nodes] = [groupOf(map, group)!, activeNodes(map)];
   const isShort = entry.members.length < desiredSize(map, group, entry, nodes);
-  return isShort && !isMember(entry, node) && nodes.some(({ id }) => id === node);
+  return isShort && !nodesOf(entry).some((member) => inSameNode(member, node)) && nodes.some(({ id }) => id === node);
 }
 
 /** True if placement avoids the node and another one can take the replica. */

@@ -14,6 +14,7 @@ import {
   hasAnyReplica,
   hasMajority,
   hasReplicaOn,
+  isAvoided,
   isMember,
   type NodeEntry,
   nodesOf,
@@ -110,9 +111,14 @@ export const drainedNodes = (map: ShardMap): readonly NodeId[] =>
   map.draining.filter((node) => !hasAnyReplica(map, node));
 
 /** The nodes that can take a replica of the group, and their load. Among equally good nodes, one that can start now wins. */
-function destinations(view: PlacementView & Pick<RepairView, 'limits'>, group: GroupId, members: GroupMembers) {
+function destinations(
+  view: PlacementView & Pick<RepairView, 'limits'>,
+  group: GroupId,
+  members: GroupMembers,
+  leaving: readonly NodeId[] = [],
+) {
   const { map, limits = NO_LIMITS } = view;
-  const candidates = eligibleNodes(map, members).filter(({ id }) => canTake(view, id, group));
+  const candidates = eligibleNodes(map, members, leaving).filter(({ id }) => canTake(view, id, group));
   const load = new Map(replicaCounts(map));
   for (const { id } of candidates) if (!limits.mayReceive(id)) load.set(id, load.get(id)! + 0.5);
   return { candidates, load };
@@ -126,7 +132,7 @@ export function placeReplica(
   without: NodeId | null,
 ): NodeId | null {
   const stay = view.map.nodes.filter((node) => node.id !== without && hasReplicaOn(members, node.id));
-  const { candidates, load } = destinations(view, group, members);
+  const { candidates, load } = destinations(view, group, members, without === null ? [] : [without]);
   return leastCrowded(candidates, stay, load)?.id ?? null;
 }
 
@@ -149,7 +155,7 @@ function* drainSteps(view: RepairView): Generator<MemberProposal> {
         continue;
       }
       // Use an excluded node rather than block the drain forever.
-      const relaxed = eligibleNodes(map, members).length === 0 ? { ...members, avoids: [] } : members;
+      const relaxed = eligibleNodes(map, members, [node]).length === 0 ? { ...members, avoids: [] } : members;
       const to = placeReplica(view, group, relaxed, node);
       if (to !== null) yield { group, add: [to], remove: [node], cause };
       // The controller can regain its fifth member later: four tolerate as many failures as three.
@@ -164,7 +170,7 @@ function* resizes(view: RepairView): Generator<MemberProposal> {
   for (const [group, members] of groupsOf(map)) {
     if (busy.has(group) || !hasMajority(nodesOf(members), healthy)) continue;
     if (group !== CONTROLLER_GROUP && members.members.length >= members.replicas) continue;
-    const hosts = activeNodes(map).filter(({ id }) => hasReplicaOn(members, id) || !members.avoids.includes(id));
+    const hosts = activeNodes(map).filter(({ id }) => hasReplicaOn(members, id) || !isAvoided(members, id));
     // The controller must not count on a fifth node that is gone. Four working members tolerate no more failures than
     // three, and cannot be spread so that they survive the loss of one of three zones. It never shrinks below three.
     const isGone = (node: NodeId) =>

@@ -1,6 +1,7 @@
 /** Explains why membership changes that are due cannot start, and warns of a node whose loss could not be repaired. */
 
 import type { EventSink, GroupId, NodeId } from '../../raft/index.ts';
+import { isFirstWorker, namesOfWorkers, namesWorker } from '../../raft/transport/worker-id.ts';
 import type { Obstacle } from '../leader-scope.ts';
 import { isMoved, type PlanState, pendingResizes, shardsAwaitingSplit } from '../model/plan.ts';
 import {
@@ -11,7 +12,9 @@ import {
   hasMajority,
   hasReplicaOn,
   isMember,
+  nodeIdsOf,
   nodesOf,
+  type ShardMap,
 } from '../model/shard-map.ts';
 import { addMissingReplicas, shortageWithout } from './demand.ts';
 import { type Capacity, Headroom } from './headroom.ts';
@@ -27,8 +30,8 @@ const MAX_NAMED_GROUPS = 3;
 
 export interface AutomationStatus {
   readonly obstacles: readonly Obstacle[];
-  /** For each node whose replicas would not fit on the others, what those lack. */
-  readonly irreplaceable: ReadonlyMap<NodeId, string>;
+  /** For each node, and each host of several nodes, whose replicas would not fit on the others: what those lack. */
+  readonly irreplaceable: ReadonlyMap<string, string>;
 }
 
 function nameGroups(groups: readonly GroupId[]): string {
@@ -88,12 +91,18 @@ function* findObstacles(view: RebuildView, capacity: Capacity, plan: PlanState |
   const down = [...new Set(lost.map(({ node }) => node))];
   yield { task: `the rebuild of ${names(unbuilt)}`, reason: shortageOf(unbuilt, down) };
 
-  for (const node of map.draining) {
-    const left = idle.filter(([, members]) => isMember(members, node));
+  for (const name of namesOfWorkers(
+    map.draining,
+    map.nodes.map(({ id }) => id),
+  )) {
+    const workers = map.draining.filter((id) => namesWorker(name, id));
+    const left = idle.filter(([, members]) => workers.some((id) => isMember(members, id)));
     const unplaced =
       left.length === 0 ? null : (shortageOf(left) ?? `no other healthy node can take ${names(left)} now`);
-    const hosted = groupsOf(map).flatMap(([group, members]) => (hasReplicaOn(members, node) ? group : []));
-    yield { task: `the drain of ${node}`, reason: unplaced ?? whyUnchangeable(view, hosted) };
+    const hosted = groupsOf(map).flatMap(([group, members]) =>
+      workers.some((id) => hasReplicaOn(members, id)) ? group : [],
+    );
+    yield { task: `the drain of ${name}`, reason: unplaced ?? whyUnchangeable(view, hosted) };
   }
 
   const planned = new Map(pendingResizes(plan).map(({ shard, after }) => [shard, after.length]));
@@ -133,11 +142,24 @@ function* findObstacles(view: RebuildView, capacity: Capacity, plan: PlanState |
     };
 }
 
+/**
+ * The sets of nodes that can be lost at once, by name. With two nodes on each of three hosts, the repair after a host's
+ * loss gives each survivor half as many replicas again.
+ */
+function possibleLosses({ nodes }: ShardMap): Map<string, readonly NodeId[]> {
+  const labelled = nodes.filter(({ id, labels }) => isFirstWorker(id) && 'host' in labels);
+  const hosts = [...Map.groupBy(labelled, ({ labels }) => `host ${labels['host']}`)];
+  return new Map<string, readonly NodeId[]>([
+    ...nodeIdsOf(nodes).map((id) => [id, [id]] as const),
+    ...hosts.flatMap(([name, shared]) => (shared.length > 1 ? [[name, nodeIdsOf(shared)] as const] : [])),
+  ]);
+}
+
 export class ObstacleTracker implements AutomationStatus {
   obstacles: readonly Obstacle[] = [];
-  readonly irreplaceable = new Map<NodeId, string>();
+  readonly irreplaceable = new Map<string, string>();
   readonly #event: EventSink;
-  #unchecked: NodeId[] = [];
+  #unchecked: string[] = [];
 
   constructor(event: EventSink) {
     this.#event = event;
@@ -153,12 +175,12 @@ export class ObstacleTracker implements AutomationStatus {
       this.#event('warn', `${task} is waiting: ${reason}`, { event: 'automation_blocked' });
     }
 
-    if (this.#unchecked.length === 0)
-      this.#unchecked = [...new Set([...this.irreplaceable.keys(), ...map.nodes.map(({ id }) => id)])];
-    for (const node of this.#unchecked.splice(0, MAX_LOSS_CHECKS)) {
-      const shortage = shortageWithout({ map, capacity, healthy }, node);
-      if (shortage === null) this.irreplaceable.delete(node);
-      else this.irreplaceable.set(node, shortage);
+    const losses = possibleLosses(map);
+    if (this.#unchecked.length === 0) this.#unchecked = [...new Set([...this.irreplaceable.keys(), ...losses.keys()])];
+    for (const name of this.#unchecked.splice(0, MAX_LOSS_CHECKS)) {
+      const shortage = shortageWithout({ map, capacity, healthy }, ...(losses.get(name) ?? []));
+      if (shortage === null) this.irreplaceable.delete(name);
+      else this.irreplaceable.set(name, shortage);
     }
   }
 }

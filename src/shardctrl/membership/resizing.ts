@@ -3,7 +3,7 @@
 import type { NodeId } from '../../raft/index.ts';
 import type { MemberProposal } from '../model/member-change.ts';
 import { type PlanState, pendingResizes, type ShardResize, shardsAwaitingSplit } from '../model/plan.ts';
-import { groupOf, hasMajority, isMember, nodesOf } from '../model/shard-map.ts';
+import { groupOf, hasMajority, isMember, nodesOf, workersOf } from '../model/shard-map.ts';
 import { entriesOf, lowestOf, toleranceOn, tolerates } from '../planner/failure-domains.ts';
 import { eligibleNodes } from '../planner/placement.ts';
 import { resizedMembers } from '../planner/resize-planner.ts';
@@ -25,14 +25,20 @@ export function resizeTarget(
 ): readonly NodeId[] | 'unsafe' | null {
   const { map, healthy } = view;
   const group = groupOf(map, shard)!;
-  const excluded = [...plan.excludedNodes, ...map.nodes.flatMap(({ id }) => (canTake(view, id, shard) ? [] : id))];
-  const mayJoin = (node: NodeId) => !excluded.includes(node) && eligibleNodes(map, group).some(({ id }) => id === node);
+  const barred = plan.excludedNodes.flatMap((node) => workersOf(map, node).map(({ id }) => id));
+  const excluded = [...barred, ...map.nodes.flatMap(({ id }) => (canTake(view, id, shard) ? [] : id))];
+  const eligible = eligibleNodes(
+    map,
+    group,
+    nodesOf(group).filter((node) => !after.includes(node)),
+  );
+  const mayJoin = (node: NodeId) => !excluded.includes(node) && eligible.some(({ id }) => id === node);
   if (after.every((node) => healthy(node) && (isMember(group, node) || mayJoin(node)))) return after;
   const replicas = after.length;
   const target = resizedMembers(map, group, { replicas, isUp: healthy, excluded });
   if (target === null || replicas <= group.members.length) return target;
   const planned = toleranceOn(entriesOf(map, after), replicas);
-  const keep = lowestOf([planned, toleranceToKeep(map, group, replicas, plan.excludedNodes)]);
+  const keep = lowestOf([planned, toleranceToKeep(map, group, replicas, barred)]);
   return tolerates(entriesOf(map, target), keep) ? target : 'unsafe';
 }
 

@@ -1,6 +1,7 @@
 /** Chooses the changes that spread replicas over hosts, zones and nodes, and preferred leaders over nodes. */
 
 import type { GroupId, NodeId } from '../../raft/index.ts';
+import { LeaderLoad } from '../model/leader-load.ts';
 import { MAX_REPLICAS } from '../model/limits.ts';
 import type { MemberProposal } from '../model/member-change.ts';
 import {
@@ -10,8 +11,8 @@ import {
   type GroupMembers,
   groupsOf,
   hasReplicaOn,
+  isAvoided,
   type NodeEntry,
-  preferredLeaderCounts,
   type ShardEntry,
   type ShardMap,
 } from '../model/shard-map.ts';
@@ -22,6 +23,7 @@ import {
   highestOf,
   leastCrowded,
   lowestOf,
+  sharesNode,
   toleranceOn,
   tolerates,
 } from '../planner/failure-domains.ts';
@@ -68,11 +70,10 @@ export function nextLeaderChange(
   map: ShardMap,
   healthy: (node: NodeId) => boolean = () => true,
 ): { readonly group: GroupId; readonly node: NodeId } | null {
-  const counts = preferredLeaderCounts(map);
+  const load = new LeaderLoad(map.shards);
   for (const shard of map.shards) {
     if (shard.pinned) continue;
-    const leads = counts.get(shard.members[0]!.node)!;
-    const better = shard.members.find(({ node }) => counts.get(node)! + 2 <= leads && healthy(node));
+    const better = shard.members.find(({ node }) => load.improves(shard.members[0]!.node, node) && healthy(node));
     if (better !== undefined) return { group: shard.id, node: better.node };
   }
   return null;
@@ -156,7 +157,7 @@ function isolatingMove(
       DOMAIN_LABELS.every((label) => label in labels || !(label in from.labels));
     const mayGrow = (to: NodeEntry): boolean =>
       group === CONTROLLER_GROUP || isLabelled(to) || load.get(to.id)! <= load.get(from.id)!;
-    const better = candidates().filter((to) => mayGrow(to) && crowding(to, others) < before);
+    const better = candidates().filter((to) => mayGrow(to) && !sharesNode(to, others) && crowding(to, others) < before);
     if (better.length === 0) continue;
     const keep = toleranceToSpreadWith(map, group, hosts);
     const to = leastCrowded(better, others, load, { size: hosts.length, keep })!;
@@ -186,9 +187,9 @@ function* balancingMoves(view: PlacementView, limits: MoveLimits): Generator<Mem
       // data, or as much of it as the source has.
       const margin = Math.min(1, headroom?.marginOf(from.id) ?? 1);
       for (const shard of shardsOn.get(from.id) ?? []) {
-        if (hasReplicaOn(shard, to.id) || shard.avoids.includes(to.id) || !isMovable(view, shard.id, shard)) continue;
+        if (hasReplicaOn(shard, to.id) || isAvoided(shard, to.id) || !isMovable(view, shard.id, shard)) continue;
         const others = shard.members.flatMap(({ node }) => (node !== from.id && byId.get(node)) || []);
-        if (crowding(to, others) > crowding(from, others)) continue;
+        if (sharesNode(to, others) || crowding(to, others) > crowding(from, others)) continue;
         if (!tolerates([...others, to], toleranceOn([...others, from]))) continue;
         if (!canTake(view, to.id, shard.id) || headroom?.lacks(to.id, shard.id, margin)) continue;
         [toMax, fromMin] = [load.get(to.id)!, load.get(from.id)!];

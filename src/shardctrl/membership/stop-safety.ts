@@ -4,9 +4,11 @@
  */
 
 import type { GroupId, NodeId } from '../../raft/index.ts';
+import { inSameNode } from '../../raft/transport/worker-id.ts';
 import type { MemberChange } from '../model/member-change.ts';
 import {
   CONTROLLER_GROUP,
+  countNodes,
   groupName,
   groupOf,
   hasMajority,
@@ -28,7 +30,7 @@ export type MemberFault = 'unreachable' | 'stopping' | 'degraded' | 'catching up
 const TRANSIENT_FAULTS: readonly MemberFault[] = ['not in contact with the leader', 'catching up'];
 
 export interface StopView {
-  /** The node that is to stop. */
+  /** The node that is to stop, with all of its workers. */
   readonly node: NodeId;
   readonly map: ShardMap;
   /** Empty if the controller did not respond. The map still shows the learners of changes in flight. */
@@ -47,7 +49,7 @@ export interface StopView {
 export function voterSets({ node, map, changes }: StopView, group: GroupId): (readonly NodeId[])[] {
   const { target = [], abandoned = [] } = changes.find((change) => change.group === group) ?? {};
   const sets = [groupOf(map, group)!.members, target, abandoned].map((members) => nodesOf({ members }));
-  return sets.filter((voters) => voters.includes(node));
+  return sets.filter((voters) => voters.some((voter) => inSameNode(voter, node)));
 }
 
 /** Returns why the group has no majority without the node, or null if it has one. */
@@ -55,7 +57,7 @@ export function stopRisk(view: StopView, group: GroupId): string | null {
   const counts = (node: NodeId): boolean => view.faultOf(node, group) === null;
   const voters = voterSets(view, group).find((set) => !hasConnectedMajority(set, set.filter(counts), view.linked));
   if (voters === undefined) return null;
-  const faulty = voters.filter((node) => node !== view.node && !counts(node));
+  const faulty = voters.filter((node) => !inSameNode(node, view.node) && !counts(node));
   const links = missingLinks(voters.filter(counts), view.linked).map(([a, b]) => `${a} has no link to ${b}`);
   const causes = [...faulty.map((node) => `${node} is ${view.faultOf(node, group)}`), ...links].join(', ');
   return `${groupName(group)} has no majority without ${view.node}: ${causes || `it has only ${voters.length} members`}`;
@@ -82,8 +84,12 @@ export function stopRepair(view: StopView, group: GroupId, limits: MoveLimits): 
   const learners = nodesOf({ members: entry.joining });
   const isUsable = (node: NodeId): boolean => stays(node) || acceptsReplicas(node);
   const isSpare = (node: NodeId): boolean => acceptsReplicas(node) && !view.headroom?.lacks(node, group);
-  const spares = eligibleNodes(map, entry).filter(({ id }) => isSpare(id));
-  const available = members.filter(stays).length + learners.filter(isUsable).length + spares.length;
+  const spares = eligibleNodes(
+    map,
+    entry,
+    members.filter((node) => !isRunning(node)),
+  ).filter(({ id }) => isSpare(id));
+  const available = members.filter(stays).length + learners.filter(isUsable).length + countNodes(spares);
   const cause = `${view.node} is stopping, and the majority depends on it`;
   const seen = entry.members.map(({ replica }) => replica);
   if (!hasMajority(nodesOf(map.controller), isRunning)) return null;
@@ -103,9 +109,9 @@ export function stopRepair(view: StopView, group: GroupId, limits: MoveLimits): 
   if (!isFormed(entry) || entry.rebuilds?.some(({ node, outOfSpace }) => !outOfSpace && isUsable(node))) return 'wait';
 
   // A member that is still running is the more likely to return. In a group of two, the node itself is replaced.
-  const leaving =
-    members.find((node) => !isRunning(node)) ?? members.find((node) => node !== view.node && !stays(node));
-  const remove = members.length < entry.replicas ? [] : [leaving ?? view.node];
+  const own = members.find((node) => inSameNode(node, view.node)) ?? view.node;
+  const leaving = members.find((node) => !isRunning(node)) ?? members.find((node) => node !== own && !stays(node));
+  const remove = members.length < entry.replicas ? [] : [leaving ?? own];
   const to = placeReplica({ map, healthy: isSpare, limits }, group, entry, remove[0] ?? null);
   // A link may be about to come up, as after a restart.
   if (to === null) return lacksLinks ? 'wait' : null;

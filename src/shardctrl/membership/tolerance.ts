@@ -1,7 +1,17 @@
 /** Computes how many nodes, hosts and zones can fail before some group loses its majority. */
 
 import type { GroupId, NodeId } from '../../raft/index.ts';
-import { activeNodes, groupName, groupsOf, hasMajority, isFormed, nodesOf, type ShardMap } from '../model/shard-map.ts';
+import { nodesOfWorkers } from '../../raft/transport/worker-id.ts';
+import {
+  activeNodes,
+  groupName,
+  groupsOf,
+  hasMajority,
+  isAvoided,
+  isFormed,
+  nodesOf,
+  type ShardMap,
+} from '../model/shard-map.ts';
 import {
   chooseMembers,
   DOMAINS,
@@ -84,8 +94,8 @@ export function poorlySpread(map: ShardMap, label: 'host' | 'zone', isUsable: (n
     const minority = Math.floor((entry.members.length - 1) / 2);
     const [domain] = countByDomain(nodesOf(entry)).find(([, count]) => count > minority) ?? [];
     if (domain === undefined || !isFormed(entry)) return [];
-    const usable = activeNodes(map).filter(({ id }) => isUsable(id) && !entry.avoids.includes(id));
-    const placeable = countByDomain(usable.map(({ id }) => id)).reduce(
+    const usable = activeNodes(map).filter(({ id }) => isUsable(id) && !isAvoided(entry, id));
+    const placeable = countByDomain(nodesOfWorkers(usable.map(({ id }) => id))).reduce(
       (sum, [, count]) => sum + Math.min(count, minority),
       0,
     );

@@ -2,11 +2,12 @@
  * Decides whether the cluster can do without some of its nodes. The controller runs this check for every drain, and
  * `quorate nodes scale-down` runs it for all of its nodes before it drains the first.
  */
+import { nodeOfWorker } from '../../raft/transport/worker-id.ts';
 
 export interface DrainView {
   /** The nodes that are not draining yet. */
   readonly nodes: readonly string[];
-  /** True if the node is up, and so can take over replicas. */
+  /** True if the node, or the worker that is a member, is up. */
   readonly isRunning: (node: string) => boolean;
   readonly groups: readonly DrainedGroup[];
 }
@@ -51,7 +52,7 @@ export function checkDrain({ nodes, isRunning, groups }: DrainView, leaving: rea
   const lacksMajority = (voters: readonly string[]): boolean => 2 * voters.filter(isRunning).length <= voters.length;
   const stuck = groups.filter(
     ({ members, target = members }) =>
-      [...members, ...target].some((node) => leaving.includes(node)) &&
+      [...members, ...target].some((id) => leaving.includes(nodeOfWorker(id))) &&
       (lacksMajority(members) || lacksMajority(target)),
   );
   if (stuck.length === 0) return null;

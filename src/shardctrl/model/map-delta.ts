@@ -1,6 +1,7 @@
 /** The changes that turn the shard map of one epoch into the next. Deltas are stored as JSON in the epoch history. */
 
 import type { GroupId, NodeId } from '../../raft/index.ts';
+import { inSameNode } from '../../raft/transport/worker-id.ts';
 import type { ReadOnlyList } from './read-only.ts';
 import type { Restore } from './restore.ts';
 import {
@@ -117,7 +118,7 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
         hasInitialMembers: false,
         pinned: staysPinned,
         // Adding a member overrides an earlier exclusion of its node.
-        avoids: avoids.filter((node) => !delta.members.some((member) => member.node === node)),
+        avoids: avoids.filter((node) => !delta.members.some((member) => inSameNode(member.node, node))),
       });
     }
     case 'first': {

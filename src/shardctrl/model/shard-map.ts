@@ -4,6 +4,7 @@
  */
 
 import type { GroupId, NodeId, ReplicaId } from '../../raft/index.ts';
+import { inSameNode, isFirstWorker, nodeOfWorker, nodesOfWorkers } from '../../raft/transport/worker-id.ts';
 import { REPLICAS_DEFAULT, WEIGHT_DEFAULT } from './limits.ts';
 import type { ReadOnlyList } from './read-only.ts';
 import type { Restore } from './restore.ts';
@@ -65,6 +66,7 @@ export interface PlacedShard {
 
 export type ShardWeight = readonly [shard: GroupId, weight: number];
 
+/** One worker of a node. The map lists a node's first worker for as long as it lists any of the others. */
 export interface NodeEntry {
   readonly id: NodeId;
   /** Client address, `host:port`. */
@@ -200,15 +202,19 @@ export const rebuildsOf = (map: ShardMap): readonly (InPlaceRebuild & { readonly
 export const activeNodes = ({ nodes, draining }: ShardMap): readonly NodeEntry[] =>
   nodes.filter((node) => !draining.includes(node.id));
 
-/** Counts the shards for which each node is the preferred leader. */
-export function preferredLeaderCounts(map: ShardMap): Map<NodeId, number> {
-  const counts = new Map<NodeId, number>(map.nodes.map((node) => [node.id, 0]));
-  for (const { members } of map.shards) {
-    const first = members[0]?.node;
-    if (first !== undefined) counts.set(first, (counts.get(first) ?? 0) + 1);
-  }
-  return counts;
-}
+/** The workers of the node that `id` names or belongs to. */
+export const workersOf = ({ nodes }: Pick<ShardMap, 'nodes'>, id: NodeId): NodeEntry[] =>
+  nodes.filter((worker) => inSameNode(worker.id, id));
+
+/** The ids of the nodes whose first workers are among these. */
+export const nodeIdsOf = (workers: readonly NodeEntry[]): NodeId[] => workers.map(({ id }) => id).filter(isFirstWorker);
+
+/** How many nodes the workers belong to, and so how many replicas of one group they can hold. */
+export const countNodes = (workers: readonly { readonly id: NodeId }[]): number =>
+  nodesOfWorkers(workers.map(({ id }) => id)).length;
+
+/** True if the worker's node is excluded from the automatic placement of the group. */
+export const isAvoided = ({ avoids }: GroupMembers, id: NodeId): boolean => avoids.includes(nodeOfWorker(id));
 
 /** The controller has up to three members, or five in a cluster of at least five nodes. */
 export const controllerSize = (nodes: number): number => (nodes >= 5 ? 5 : Math.min(REPLICAS_DEFAULT, nodes));

@@ -1,6 +1,7 @@
 /** Rates sets of nodes by the failures of nodes, hosts and zones that a group on them survives. */
 
 import type { NodeId } from '../../raft/index.ts';
+import { inSameNode, nodeOfWorker, workerNumberOf } from '../../raft/transport/worker-id.ts';
 import { MAX_REPLICAS } from '../model/limits.ts';
 import { compareNodeIds, type NodeEntry, type ShardMap } from '../model/shard-map.ts';
 
@@ -16,7 +17,8 @@ export type GroupTolerance = Readonly<Record<Domain, number>>;
 export const NO_TOLERANCE: GroupTolerance = { node: 0, host: 0, zone: 0 };
 
 /** An unlabelled node is its own host and zone. */
-export const domainOf = ({ id, labels }: NodeEntry, label: 'host' | 'zone'): string => labels[label] ?? `node ${id}`;
+export const domainOf = ({ id, labels }: NodeEntry, label: 'host' | 'zone'): string =>
+  labels[label] ?? `node ${nodeOfWorker(id)}`;
 
 /** The entries of those of the nodes that are in the cluster. */
 export const entriesOf = ({ nodes }: Pick<ShardMap, 'nodes'>, ids: readonly NodeId[]): NodeEntry[] =>
@@ -58,6 +60,10 @@ function combine(pick: (...values: number[]) => number, tolerances: readonly Gro
   return { node: of('node'), host: of('host'), zone: of('zone') };
 }
 
+/** True if one of `others` is a worker of the same node. A group never has two members in one node. */
+export const sharesNode = ({ id }: NodeEntry, others: readonly NodeEntry[]): boolean =>
+  others.some((other) => inSameNode(other.id, id));
+
 /** Counts the `others` that share the node's host, and those that share its zone. */
 export const colocation = (node: NodeEntry, others: readonly NodeEntry[]): readonly [host: number, zone: number] => [
   others.filter((other) => domainOf(other, 'host') === domainOf(node, 'host')).length,
@@ -84,7 +90,7 @@ export interface GroupGoal {
 
 /**
  * The candidate that costs the fewest kinds of tolerance, then has the least `crowding`, and then the fewest replicas.
- * Null if all are among `others`.
+ * Null if all share a node with one of `others`.
  */
 export function leastCrowded(
   candidates: readonly NodeEntry[],
@@ -93,9 +99,11 @@ export function leastCrowded(
   { size, keep }: GroupGoal = { size: others.length + 1, keep: NO_TOLERANCE },
 ): NodeEntry | null {
   const rated = candidates.flatMap((node) =>
-    others.includes(node) ? [] : { node, rating: crowding(node, others, size), load: load.get(node.id) ?? 0 },
+    sharesNode(node, others) ? [] : { node, rating: crowding(node, others, size), load: load.get(node.id) ?? 0 },
   );
-  rated.sort((a, b) => a.rating - b.rating || a.load - b.load || compareNodeIds(a.node.id, b.node.id));
+  // Taking one worker of each node in turn leaves no node with two idle workers that the last group cannot both use.
+  const inTurn = (a: NodeId, b: NodeId): number => workerNumberOf(a) - workerNumberOf(b) || compareNodeIds(a, b);
+  rated.sort((a, b) => a.rating - b.rating || a.load - b.load || inTurn(a.node.id, b.node.id));
   const costOf = (members: readonly NodeEntry[]): number => shortfalls(toleranceOn(members, size), keep).length;
   const unavoidable = costOf(others);
   let best: { readonly node: NodeEntry; readonly cost: number } | null = null;

@@ -5,18 +5,22 @@
  */
 
 import type { GroupId, NodeId } from '../../raft/index.ts';
+import { inSameNode } from '../../raft/transport/worker-id.ts';
 import type { DrainView } from '../model/drain-check.ts';
 import { LEVEL_5 } from '../model/feature-level.ts';
+import { LeaderLoad } from '../model/leader-load.ts';
 import { MAX_REPLICAS, MIN_REPLICAS, REPLICAS_DEFAULT } from '../model/limits.ts';
 import type { MemberChange } from '../model/member-change.ts';
 import {
   activeNodes,
   CONTROLLER_GROUP,
   compareNodeIds,
+  countNodes,
   type GroupMembers,
   groupsOf,
-  hasReplicaOn,
+  isAvoided,
   type NodeEntry,
+  nodeIdsOf,
   nodesOf,
   type PlacedShard,
   type ShardEntry,
@@ -62,16 +66,12 @@ interface PlacementRequest {
 
 export function placeShards(request: PlacementRequest): Placement {
   const { nodes } = request;
-  const replicas = request.replicas ?? Math.min(REPLICAS_DEFAULT, nodes.length);
+  const replicas = request.replicas ?? Math.min(REPLICAS_DEFAULT, countNodes(nodes));
   const down = nodes.filter(({ id }) => request.down?.includes(id) === true).map(({ id }) => id);
-  const missing = checkReplicaCount(replicas, nodes.length) ?? checkQuorum(request, replicas, down);
+  const missing = checkReplicaCount(replicas, countNodes(nodes)) ?? checkQuorum(request, replicas, down);
   if (missing !== null) return { ok: false, missing };
   const load = new Map<NodeId, number>(nodes.map((node) => [node.id, 0]));
-  const leaderCounts = new Map<NodeId, number>(nodes.map((node) => [node.id, 0]));
-  for (const { members } of request.existing) {
-    for (const member of members) add(load, member.node, 1);
-    if (members[0] !== undefined) add(leaderCounts, members[0].node, 1);
-  }
+  for (const { members } of request.existing) for (const member of members) add(load, member.node, 1);
   const chosen = request.newShards.map((id) => {
     const source = request.sources?.get(id);
     const biased = new Map(load);
@@ -82,7 +82,7 @@ export function placeShards(request: PlacementRequest): Placement {
   });
   const leaders = spreadLeaders(
     chosen.map((shard) => shard.hosts.map((node) => node.id).filter((id) => !down.includes(id))),
-    leaderCounts,
+    new LeaderLoad(request.existing),
   );
   const desiredReplicas = request.desiredReplicas ?? request.replicas ?? REPLICAS_DEFAULT;
   const shards = chosen.map(({ id, hosts, source }, i) => ({
@@ -113,7 +113,7 @@ function checkReplicaCount(replicas: number, nodes: number): string | null {
 
 /** A shard created without a quorum would have no leader and would block the plan. */
 function checkQuorum({ nodes, newShards }: PlacementRequest, replicas: number, down: readonly NodeId[]): string | null {
-  const up = nodes.length - down.length;
+  const up = countNodes(nodes.filter(({ id }) => !down.includes(id)));
   const needed = Math.floor(replicas / 2) + 1;
   if (newShards.length === 0 || up >= needed) return null;
   const are = down.length === 1 ? 'is' : 'are';
@@ -165,24 +165,24 @@ function comesBefore(a: readonly number[], aNode: NodeEntry, b: readonly number[
 }
 
 /** Picks each shard's preferred leader greedily, then improves the choice until no single change helps. */
-function spreadLeaders(hosts: readonly (readonly NodeId[])[], leaderCounts: Map<NodeId, number>): NodeId[] {
+function spreadLeaders(hosts: readonly (readonly NodeId[])[], load: LeaderLoad): NodeId[] {
   const leastLoaded = (ids: readonly NodeId[]): NodeId =>
     ids.reduce((best, id) => {
-      const difference = leaderCounts.get(id)! - leaderCounts.get(best)! || compareNodeIds(id, best);
+      const difference = load.of(id) - load.of(best) || compareNodeIds(id, best);
       return difference < 0 ? id : best;
     });
   const leaders = hosts.map((ids) => {
     const first = leastLoaded(ids);
-    add(leaderCounts, first, 1);
+    load.add(first, 1);
     return first;
   });
   for (let changed = true; changed;) {
     changed = false;
     for (let i = 0; i < hosts.length; i++) {
       const better = leastLoaded(hosts[i]!);
-      if (leaderCounts.get(better)! + 1 >= leaderCounts.get(leaders[i]!)!) continue;
-      add(leaderCounts, leaders[i]!, -1);
-      add(leaderCounts, better, 1);
+      if (!load.improves(leaders[i]!, better)) continue;
+      load.add(leaders[i]!, -1);
+      load.add(better, 1);
       leaders[i] = better;
       changed = true;
     }
@@ -259,9 +259,15 @@ export function toleranceBeforePlan(map: ShardMap): (source: ShardEntry | undefi
   };
 }
 
-/** Nodes that may receive a replica of the group, regardless of their health. */
-export const eligibleNodes = (map: ShardMap, group: GroupMembers): readonly NodeEntry[] =>
-  activeNodes(map).filter((node) => !hasReplicaOn(group, node.id) && !group.avoids.includes(node.id));
+/**
+ * The workers that may receive a replica of the group, regardless of their health.
+ * @param leaving members that the same change removes. Another worker of their nodes may take their place.
+ */
+export function eligibleNodes(map: ShardMap, group: GroupMembers, leaving: readonly NodeId[] = []): NodeEntry[] {
+  const staying = [...group.members, ...group.joining].filter(({ node }) => !leaving.includes(node));
+  const isTaken = (id: NodeId): boolean => leaving.includes(id) || staying.some(({ node }) => inSameNode(node, id));
+  return activeNodes(map).filter(({ id }) => !isTaken(id) && !isAvoided(group, id));
+}
 
 /**
  * What `checkDrain` needs to know about a map.
@@ -274,7 +280,7 @@ export const drainViewOf = (
   plannedSizes: ReadonlyMap<GroupId, number> = new Map(),
   changes: readonly MemberChange[] = [],
 ): DrainView => ({
-  nodes: activeNodes(map).map(({ id }) => id),
+  nodes: nodeIdsOf(activeNodes(map)),
   isRunning,
   groups: map.shards.map((shard) => ({
     name: shardName(shard.id),

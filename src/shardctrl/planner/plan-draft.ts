@@ -4,9 +4,18 @@
  */
 
 import type { GroupId, NodeId } from '../../raft/index.ts';
+import { nodeOfWorker } from '../../raft/transport/worker-id.ts';
 import { MAX_SHARDS } from '../model/limits.ts';
 import type { ShardBalance, ShardResize, SlotMove } from '../model/plan.ts';
-import { activeNodes, type PlacedShard, type ShardMap, type ShardWeight, shardName } from '../model/shard-map.ts';
+import {
+  activeNodes,
+  countNodes,
+  type PlacedShard,
+  type ShardMap,
+  type ShardWeight,
+  shardName,
+  workersOf,
+} from '../model/shard-map.ts';
 import {
   countSlots,
   includesSlots,
@@ -113,12 +122,12 @@ export function placeNew(
   const down = unavailableNodes(map, spec);
   const splits = moves.filter(({ split }) => split);
   const sources = new Map(splits.map(({ from, to }) => [to, map.shards.find(({ id }) => id === from)!]));
-  const nodes = activeNodes(map).filter((node) => !excludeNodes.includes(node.id));
+  const nodes = activeNodes(map).filter((node) => !excludeNodes.includes(nodeOfWorker(node.id)));
   const desiredReplicas = spec.replicas ?? Math.max(...map.shards.map((shard) => shard.replicas));
   // A shard that is rebuilding a replica is smaller only for the moment. It will grow as far as the cluster allows,
   // whichever nodes this plan excludes.
   const sizes = map.shards.map(({ members, replicas, rebuilds = [] }) =>
-    rebuilds.length === 0 ? members.length : Math.min(replicas, activeNodes(map).length),
+    rebuilds.length === 0 ? members.length : Math.min(replicas, countNodes(activeNodes(map))),
   );
   const replicas = spec.replicas ?? Math.max(...sizes);
   const placed = placeShards({
@@ -145,7 +154,8 @@ function resizesFor(
 ): ReturnType<typeof planResizes> {
   if (replicas === null) return { ok: true, resizes: [] };
   const remaining = included.filter(({ id }) => !retiring.includes(id));
-  return planResizes(map, remaining, { replicas, isUp: (node) => !downNodes.includes(node), excluded: excludeNodes });
+  const excluded = excludeNodes.flatMap((node) => workersOf(map, node).map(({ id }) => id));
+  return planResizes(map, remaining, { replicas, isUp: (node) => !downNodes.includes(node), excluded });
 }
 
 interface PlannedMoves {

@@ -4,6 +4,7 @@
  */
 
 import type { GroupId } from '../../raft/index.ts';
+import { nodeOfWorker } from '../../raft/transport/worker-id.ts';
 import type { ShardResize, SlotMove } from '../model/plan.ts';
 import { groupOf, hasMajority, ledBy, nodesOf, type PlacedShard, type ShardMap } from '../model/shard-map.ts';
 import { containsSlot, eachSlot, type SlotRanges, slotsOf } from '../model/slot-ranges.ts';
@@ -23,7 +24,7 @@ export const NO_SPLITS: SplitCandidates = { sources: [], created: [] };
 export function splitSourcesOf(map: ShardMap, spec: Required<ReshardSpec>): GroupId[] {
   return map.shards
     .filter(({ id }) => spec.splitSources.includes(id) && !spec.excludeShards.includes(id))
-    .filter((shard) => !nodesOf(shard).some((node) => spec.excludeNodes.includes(node)))
+    .filter((shard) => !nodesOf(shard).some((node) => spec.excludeNodes.includes(nodeOfWorker(node))))
     .filter((shard) => hasMajority(nodesOf(shard), (node) => !spec.downNodes.includes(node)))
     .map(({ id }) => id);
 }

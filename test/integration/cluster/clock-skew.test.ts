@@ -2,7 +2,8 @@
 import { describe, expect, it } from 'vitest';
 import { keyRecord } from '../../kv/tools/backup/sample-backup.ts';
 import { backupOf, Destination } from '../../sim/restore/destination.ts';
-import { get, put, SimCluster } from '../../support/sim-cluster.ts';
+import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
+import { addressOf } from '../../support/sim-machine.ts';
 
 const HOUR_MS = 3_600_000;
 const YEAR_MS = 8_760 * HOUR_MS;
@@ -52,6 +53,24 @@ describe.each([60_000, -60_000, YEAR_MS, -YEAR_MS])('with clocks off by %i ms, k
     await cluster.scheduler.runFor(65_000);
     await startWith([errorMs, 0], cluster);
     await expectTimelyExpiry(cluster, () => cluster.start('n3'));
+  });
+
+  it('if the wrong one belongs to a node with most of the workers', { tags: 'slow' }, async () => {
+    const cluster = await startWith([0, 0, 0]);
+    const workers = ['n1', 'n1@2', 'n1@3', 'n1@4'];
+    for (const id of workers.slice(1)) cluster.add(id, [addressOf('n1')]);
+    cluster.kill('n1');
+    for (const id of workers) {
+      Object.assign(cluster.machine(id), { workers: workers.length, wallOffsetMs: errorMs });
+      await cluster.start(id);
+    }
+    await cluster.untilHealthy();
+    await cluster.scheduler.runFor(65_000);
+    await expectTimelyExpiry(cluster);
+    const { findings } = unwrap(await cluster.settle(cluster.node('n2').admin.cluster({}, 5_000)));
+    expect(JSON.stringify(findings.filter(({ code }) => code === 'clock_offset')).match(/\bn\d[@\d]*/g)).toSatisfy(
+      (names: string[]) => names.every((name) => name === 'n1'),
+    );
   });
 
   it('during and after a jump of all of them', { tags: 'slow' }, async () => {

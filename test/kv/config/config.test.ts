@@ -11,6 +11,7 @@ import {
 import { commonSettingsOf } from '../../../src/kv/config/common-settings.ts';
 import { loadNodeConfig } from '../../../src/kv/config/config.ts';
 import { environmentName } from '../../../src/kv/config/config-settings.ts';
+import { autoWorkers } from '../../../src/kv/config/workers.ts';
 import {
   decodeControllerCommand,
   encodeControllerCommand,
@@ -189,7 +190,7 @@ describe('valid configuration', () => {
     expect(loaded).toMatchObject({
       ok: true,
       config: {
-        bootstrap: { nodes: { a: 'h1:1', b: '[::1]:2' }, shards: 1, replicas: null },
+        bootstrap: { nodes: { a: 'h1:1', b: '[::1]:2' }, shards: null, replicas: null },
         cors: { origins: ['https://x.example'] },
       },
     });
@@ -210,14 +211,16 @@ describe('the initial shards and replicas', () => {
   };
 
   test.each([
-    [2, 1],
-    [3, 1],
-    [5, 1],
-    [6, 2],
-    [9, 3],
-  ])('gives %i nodes %i shards by default', (nodes, shards) => {
-    expect(load(withNodes(nodes).replace(/ {2}shards: 2\n/, ''))).toMatchObject({
-      config: { bootstrap: { shards } },
+    [2, 1, 1],
+    [3, 1, 1],
+    [5, 1, 1],
+    [6, 1, 2],
+    [9, 1, 3],
+    [3, 8, 8],
+    [5, 2, 3],
+  ])('gives %i nodes of %i workers %i shards by default', (nodes, workers, shards) => {
+    const text = withNodes(nodes).replace(/ {2}shards: 2\n/, '');
+    expect(load(`${text}workers: ${workers}\n`)).toMatchObject({
       provenance: expect.arrayContaining([
         expect.objectContaining({ path: 'bootstrap.shards', source: 'default', value: shards }),
       ]),
@@ -232,6 +235,49 @@ describe('the initial shards and replicas', () => {
   test('keeps an explicit value', () => {
     expect(shown(EXAMPLE)).toEqual({ given: 3, source: 'file', value: 3 });
     expect(shown(EXAMPLE.replace('replicas: 3', 'replicas: 2'))).toEqual({ given: 2, source: 'file', value: 2 });
+  });
+});
+
+describe('workers', () => {
+  const NODE = 'id: n1\ndata_dir: d\njoin: [a:1]\n';
+
+  test('is 1 by default, and a number or auto in the file, a variable or a flag', () => {
+    expect([
+      load(NODE),
+      load(`${NODE}workers: auto`),
+      load(NODE, { QUORATE_WORKERS: '64' }),
+      load(NODE, {}, { workers: 'auto' }),
+    ]).toMatchObject([1, 'auto', 64, 'auto'].map((workers) => ({ config: { workers } })));
+    for (const value of ['0', '65', '1.5', 'all']) expect(errorOf(`${NODE}workers: ${value}`)).toContain('workers');
+  });
+
+  test.each([
+    [`${NODE}memory: 700MiB`, 'workers: 3 need at least 768MiB of memory, but the node has 700MiB'],
+    [`${NODE}listen: { peer: "127.0.0.1:6999" }`, 'need the ports 6999 to 7001, but listen.http is 127.0.0.1:7001'],
+    [`${NODE}listen: { peer: "127.0.0.1:65534" }`, 'the highest port is 65535'],
+    [EXAMPLE, 'but bootstrap.nodes.n2 is 127.0.0.1:7102'],
+  ])('must fit into the memory and the ports: %#', (text, error) => {
+    expect(errorOf(text, { QUORATE_WORKERS: '3' })).toContain(error);
+  });
+
+  test.each([
+    [1, 8, 1],
+    [3, 8, 1],
+    [16, 32, 8],
+    [16, 2, 4],
+    [16, 0.25, 1],
+    [256, 512, 64],
+  ])('auto on %i cores with %f GiB is %i', (cores, gib, workers) => {
+    expect(autoWorkers(cores, gib * 2 ** 30)).toBe(workers);
+  });
+
+  test.each([
+    ['127.0.0.1', '{}', {}],
+    ['10.0.0.1', '{ zone: a }', { host: '10.0.0.1', zone: 'a' }],
+    ['10.0.0.1', '{ host: h }', { host: 'h' }],
+  ])('a node that advertises %s and has the labels %s gets %j', (host, labels, expected) => {
+    const loaded = load(`${NODE}advertise: { peer: "${host}:7101" }\nlabels: ${labels}`);
+    expect(loaded.ok ? loaded.config.labels : loaded.error).toEqual(expected);
   });
 });
 

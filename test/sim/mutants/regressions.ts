@@ -349,7 +349,7 @@ export const REGRESSIONS: readonly TestedMutant[] = [
   {
     name: 'ready-without-tokens',
     property: 'a node that rejects all stored tokens leaves its load balancer',
-    file: 'src/kv/server/http/admin/endpoints.ts',
+    file: 'src/kv/api/admin/cluster.ts',
     find: "'tokens', ",
     replace: '',
     test: ['test/integration/auth/lifecycle.test.ts', 'fails the check of a load balancer'],

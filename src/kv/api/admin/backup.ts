@@ -8,7 +8,7 @@ import {
   component,
   type Infer,
   integerIn,
-  nodeId,
+  nodeOrWorker,
   shardId,
   slotRanges,
   strings,
@@ -21,7 +21,7 @@ const params = z.object({ id: z.string().regex(/^[0-9a-f]{32}$/, 'must be a back
 export const LOOKUP_KEYS = 256;
 
 const base64url = z.string().regex(/^[A-Za-z0-9_-]*$/, 'must be base64url');
-const view = { shard: shardId, node: nodeId };
+const view = { shard: shardId, node: nodeOrWorker };
 const VIEW_ERRORS = { 404: 'The view is lost; start a new backup' };
 
 const cut = component('BackupCut', {
@@ -38,7 +38,7 @@ const cut = component('BackupCut', {
   shards: z.array(
     z.object({
       shard: z.string(),
-      node: z.string().describe('The node that holds the view'),
+      node: z.string().describe('The node or worker that holds the view'),
       slots: slotRanges,
       revision: z.int(),
       clock_ms: z.int(),

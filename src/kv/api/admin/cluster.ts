@@ -30,19 +30,33 @@ const problem = component('NodeProblem', {
   detail: z.string(),
 });
 
+const nodeState = z.enum(['healthy', 'degraded', 'suspect', 'down', 'draining', 'replacing']);
+const workerNumber = z.int().optional().describe('Present if the node has several workers');
+
+const worker = component('Worker', {
+  id: z.string().describe('Such as `n1@2`'),
+  worker: z.int().describe('Counts from 1'),
+  peer: z.string(),
+  state: nodeState,
+  since: timestamp,
+});
+
 export const node = component('Node', {
   ...nodeFields,
-  state: z.enum(['healthy', 'degraded', 'suspect', 'down', 'draining', 'replacing']),
+  state: nodeState.describe('`degraded` also if only some of its workers respond'),
   draining: z.boolean().optional().describe('Present while the node is being drained, also if it is down'),
   incarnation: z.string().optional().describe('Changes when the node joins again with an empty data directory'),
   problems: z.array(problem).optional().describe('Why the node is degraded, if it is'),
   since: timestamp,
   certificate_expires: timestamp.optional().describe("With TLS, when the first of the node's certificates expires"),
   leveldb: levelDbBuild.optional().describe('The build of LevelDB, if known. Only `patched` verifies every read'),
+  workers: z.array(worker).optional().describe('Absent in the response of release 0.7.0'),
 });
 
 const member = component('Member', {
   node: z.string(),
+  worker: workerNumber,
+  next_worker: z.int().optional().describe('Present while the replica moves to another worker of the node'),
   role: z.string().describe('leader, follower, candidate, learner or unknown'),
   applied: z.int().nullable(),
   lag: z.int().nullable().describe("Entries behind the end of the leader's log"),
@@ -58,6 +72,7 @@ const shard = component('Shard', {
   slot_count: z.int(),
   members: z.array(member),
   leader: z.string().nullable(),
+  leader_worker: workerNumber,
   term: z.int().nullable(),
   keys: z.int().nullable(),
   bytes: z.int().nullable(),
@@ -85,7 +100,10 @@ export const snapshotTransfer = component('SnapshotTransfer', {
 
 const tolerance = component('Tolerance', {
   nodes: z.int(),
-  hosts: z.int().nullable().describe('Null if no node has the label `host`'),
+  hosts: z
+    .int()
+    .nullable()
+    .describe('Null if no node has the label `host`, which defaults to its address unless that is loopback'),
   zones: z.int().nullable().describe('Null if no node has the label `zone`'),
 });
 
@@ -149,7 +167,7 @@ const routing = component('Routing', {
   epoch: z.int(),
   tls: z.boolean().optional().describe('Whether the nodes require HTTPS'),
   nodes: z.array(z.object({ id: z.string(), http: z.string() })),
-  shards: z.array(shard.pick({ id: true, slots: true, leader: true })),
+  shards: z.array(shard.pick({ id: true, slots: true, leader: true, leader_worker: true })),
 });
 
 const location = component('Location', {
@@ -241,5 +259,17 @@ export type OutOfService = 'stopping' | 'drained' | 'removed' | 'isolated';
 /** The body of `/readyz?verbose`. */
 export interface ReadinessView {
   readonly ready: boolean;
-  readonly checks: readonly { readonly name: string; readonly ok: boolean; readonly detail: string }[];
+  readonly checks: readonly ReadinessCheck[];
 }
+
+interface ReadinessCheck {
+  readonly name: string;
+  readonly ok: boolean;
+  readonly detail: string;
+  /** Only in a node with several workers. */
+  readonly worker?: number;
+}
+
+/** True for the checks of the node itself, not its replicas. If they pass, the node can forward requests. */
+export const isServingCheck = ({ name }: ReadinessCheck): boolean =>
+  ['cluster', 'map', 'level', 'service', 'tokens', 'disk'].includes(name);

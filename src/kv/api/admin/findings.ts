@@ -60,6 +60,7 @@ const KINDS = {
   clock_offset: WARNING,
   leveldb_unpatched: WARNING,
   resharding: { severity: 'info', blocks_stop: true },
+  idle_workers: { severity: 'info', blocks_stop: false },
 } as const;
 
 export type FindingCode = keyof typeof KINDS;

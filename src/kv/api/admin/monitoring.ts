@@ -54,11 +54,19 @@ export const nodeStats = z.object({
   }),
 });
 
+const nodeAndWorkers = nodeStats.extend({
+  workers: z.array(nodeStats).exactOptional().describe('Those that responded, if the node has several'),
+});
+
 const stats = component('Stats', {
   interval_ms: z.int().describe('The rates of a sample are averages over this time'),
   rate_window_s: z.int().describe("The nodes' cpu and disk_sync cover this many seconds"),
   samples: z.array(sample).describe('Totals over the nodes, one per interval without gaps, oldest first'),
-  nodes: z.array(nodeStats).describe('The nodes that responded'),
+  nodes: z
+    .array(nodeAndWorkers)
+    .describe(
+      'The nodes that responded. Sizes and `cores` are sums over the workers, and the other figures those of the worst',
+    ),
   missing_nodes: missingNodes,
 });
 

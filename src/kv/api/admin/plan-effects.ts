@@ -22,7 +22,9 @@ export const isAlreadyReached = (plan: PlanView): boolean =>
 /** Returns one phrase for each kind of change, such as `changes the replicas of 3 shards from 3 to 2`. */
 export function replicaEffects({ replica_changes: changes = [] }: PlanView): string[] {
   const kinds = changes.map(({ before, after }) =>
-    before.length === after.length ? 'to other nodes' : `from ${before.length} to ${after.length}`,
+    before.length === after.length
+      ? `to other ${after.every((node) => before.includes(node)) ? 'workers' : 'nodes'}`
+      : `from ${before.length} to ${after.length}`,
   );
   return [...new Set(kinds)].map((kind) => {
     const count = kinds.filter((each) => each === kind).length;

@@ -1,7 +1,16 @@
 /** The route that recovers a cluster from the permanent loss of a majority. */
 import * as z from 'zod';
 import type { Routes } from './route.ts';
-import { component, type Infer, keyEncoding, nodeIds, slotRanges, strings, timestamp } from './schemas.ts';
+import {
+  boundedArray,
+  component,
+  type Infer,
+  keyEncoding,
+  nodeOrWorker,
+  slotRanges,
+  strings,
+  timestamp,
+} from './schemas.ts';
 
 const group = z.object({
   group: z.string().describe('A shard id, or "controller"'),
@@ -46,7 +55,9 @@ export const recoveryRoutes = {
     permission: 'admin',
     audit: 'body',
     body: z.strictObject({
-      lost: nodeIds.default([]).describe('The nodes whose data is permanently lost'),
+      lost: boundedArray(nodeOrWorker, 64)
+        .default([])
+        .describe('The nodes, or single workers, whose data is permanently lost'),
       confirm: z.string().max(64).optional().describe('The code from the preview. Without it, nothing changes'),
     }),
     response: recovery,

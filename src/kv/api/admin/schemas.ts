@@ -1,6 +1,6 @@
 /** Schemas and schema helpers shared by the route declarations. */
 import * as z from 'zod';
-import { MAX_KEY_CHARS, NODE_ID } from '../limits/cluster-limits.ts';
+import { MAX_KEY_CHARS, NODE_ID, NODE_OR_WORKER } from '../limits/cluster-limits.ts';
 import { memoize } from '../memoize.ts';
 
 /** The type that a schema parses to, made deeply read-only. */
@@ -41,6 +41,9 @@ export function boundedArray<Item extends z.ZodType>(item: Item, max = Number.PO
 
 export const nodeId = z.string().regex(NODE_ID, 'must be a node id such as "n1"');
 export const nodeIds = boundedArray(nodeId, 64);
+export const nodeOrWorker = z
+  .string()
+  .regex(NODE_OR_WORKER, 'must be a node id such as "n1", or a worker such as "n1@2"');
 export const shardId = z
   .string()
   .regex(/^s[1-9][0-9]{0,8}$/, 'must be a shard id such as "s1"')

@@ -265,6 +265,8 @@ export interface RequestContext {
   timeoutMs: number;
   /** Set by `X-Quorate-No-Forward: 1`: fail with `wrong_shard` instead of forwarding to another node. */
   readonly noForward: boolean;
+  /** With `noForward`: not even to another worker of this node. */
+  readonly staysInWorker?: boolean;
   readonly requestId: string;
   /** What the client has seen so far. If absent, session reads are served as linearizable reads. */
   readonly session?: Session;

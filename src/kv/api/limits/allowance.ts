@@ -38,6 +38,8 @@ export interface Allowance {
   readonly client: string;
   /** How many watches the client's roles allow on this node. */
   readonly maxWatches: number;
+  /** How many of those it has on the node's other workers. */
+  readonly siblingWatches?: number;
   /** Counts how often the client's share was exhausted. Compare two readings to detect a shortage in between. */
   readonly shortages: number;
   /**

@@ -11,6 +11,14 @@ export const EPOCHS_KEPT = 1_024;
 
 export const NODE_ID = /^[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$/;
 
+/** A node, or one of its workers such as `n1@2`. */
+export const NODE_OR_WORKER = new RegExp(`${NODE_ID.source.slice(0, -1)}(?:@[1-9][0-9]?)?$`);
+export const MAX_WORKERS = 64;
+
+/** One replica per worker is fastest: another Raft group on the same event loop only makes the batches smaller. */
+export const defaultShardsFor = (workers: number, replicas = 3): number =>
+  Math.min(MAX_CLUSTER_SHARDS, Math.max(1, Math.floor(workers / replicas)));
+
 export const MAX_KEY_BYTES = 1_024;
 /** The length of the longest key in base64. */
 export const MAX_KEY_CHARS = Math.ceil(MAX_KEY_BYTES / 3) * 4;

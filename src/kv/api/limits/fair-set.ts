@@ -4,6 +4,13 @@ export class FairSet<Item> {
   readonly #byClient = new Map<string, Set<Item>>();
   readonly #clientOf = new Map<Item, string>();
 
+  readonly #onCount: ((client: string, count: number) => void) | undefined;
+
+  /** @param onCount called when the number of a client's items has changed */
+  constructor(onCount?: (client: string, count: number) => void) {
+    this.#onCount = onCount;
+  }
+
   get size(): number {
     return this.#clientOf.size;
   }
@@ -25,6 +32,7 @@ export class FairSet<Item> {
     this.delete(item);
     this.#clientOf.set(item, client);
     this.#byClient.set(client, (this.#byClient.get(client) ?? new Set<Item>()).add(item));
+    this.#onCount?.(client, this.countOf(client));
   }
 
   delete(item: Item): void {
@@ -34,6 +42,7 @@ export class FairSet<Item> {
     const items = this.#byClient.get(client)!;
     items.delete(item);
     if (items.size === 0) this.#byClient.delete(client);
+    this.#onCount?.(client, items.size);
   }
 
   /** Returns the items of the client that has the most, oldest first. */

@@ -44,3 +44,20 @@ export function toleranceText({ nodes, hosts, zones }: ClusterView['tolerates'])
   );
   return `tolerates the failure of ${counts.join(', ')}`;
 }
+
+/** Returns `3`, or `2/3` if one of three workers does not respond. */
+export function workersText(workers: readonly { readonly state: string }[]): string {
+  const { length } = workers.filter(({ state }) => !['suspect', 'down', 'replacing'].includes(state));
+  return length === workers.length ? String(length) : `${length}/${workers.length}`;
+}
+
+/** The ids of the shards that have a replica on a worker, and of those that it leads. */
+export function shardsOfWorker({ shards }: ClusterView, node: string, worker: number) {
+  const hosted = shards.filter(({ members }) =>
+    members.some((each) => each.node === node && (each.worker ?? 1) === worker),
+  );
+  return {
+    replicas: hosted.map(({ id }) => id),
+    leads: hosted.flatMap(({ id, leader }) => (leader === node ? id : [])),
+  };
+}

@@ -18,10 +18,11 @@ async function refuseUnverifiedStorage(): Promise<void> {
 
 export const nodeCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command('node', 'Run a node in the foreground', withConfigFlags, async (args) => {
-    const loaded = await loadConfig(args);
+    const { config } = await loadConfig(args);
     await refuseUnverifiedStorage();
-    const { runNode } = await import('../node/run-node.ts');
-    await runNode(loaded.config);
+    const counts = (await import('../node/worker-counts.ts')).workerCounts(config);
+    if (counts.highest === 1) await (await import('../node/run-node.ts')).runNode(config);
+    else await (await import('../node/run-workers.ts')).runWorkers(config, counts);
   });
 
 export const probeCommand = (yargs: Argv<GlobalOptions>) =>

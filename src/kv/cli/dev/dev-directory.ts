@@ -41,19 +41,25 @@ export const TOKEN_HEADER_FILE = 'root.header';
 const CONFIG_HEADING = '# Written by quorate dev at every start.';
 /** libuv's flag for opening a file exclusively on Windows. Node.js has no name for it. */
 const UV_FS_O_EXLOCK = 0x1000_0000;
-export const PEER_PORT_OFFSET = 100;
+const PEER_PORT_OFFSET = 100;
 const REDIS_PORT_OFFSET = 200;
+/** For more peer ports than fit below the Redis ports. */
+const MANY_PEERS_PORT_OFFSET = 300;
 
 const markerSchema = z.strictObject({
   format: z.literal(FORMAT),
   nodes: z.int().min(2),
   shards: z.int().min(1),
   replicas: z.int().min(2),
-  /** The first node's original HTTP port. Peer ports are derived from it and never change. */
+  /** The first node's original HTTP port. Peer ports are derived from it. */
   port: z.int().min(1),
+  /** Omitted while 1, like the next. */
+  workers: z.int().min(1).optional(),
+  /** The peer ports of each node: the most workers that it has had, because those beyond a cut run until they are drained. */
+  peer_ports: z.int().min(1).optional(),
 });
 
-/** Fixed when the directory is created. */
+/** Fixed when the directory is created, except for the workers. */
 export type Topology = Readonly<Omit<z.infer<typeof markerSchema>, 'format'>>;
 
 export interface NodeFiles {
@@ -91,8 +97,8 @@ export function readTopology(directory: string): Topology | null {
   if (!marker.success) {
     throw new CliError(`${file} has an unsupported format; use a different --data`);
   }
-  const { nodes, shards, replicas, port } = marker.data;
-  return { nodes, shards, replicas, port };
+  const { format: _, ...topology } = marker.data;
+  return topology;
 }
 
 /** Throws if an older version wrote the directory. Only reads, so that it can run before the directory is locked. */
@@ -173,6 +179,9 @@ export function wipe(directory: string): void {
   for (const parent of new Set(paths.map(dirname))) if (parent !== directory) removeIfEmpty(parent);
 }
 
+export const firstPeerPort = ({ port, nodes, peer_ports: ports = 1 }: Topology): number =>
+  port + (PEER_PORT_OFFSET + nodes * ports <= REDIS_PORT_OFFSET ? PEER_PORT_OFFSET : MANY_PEERS_PORT_OFFSET);
+
 export function filesOf(directory: string, topology: Topology, httpPort: number, secure: boolean): NodeFiles[] {
   return nodeIds(topology.nodes).map((id, i) => {
     const home = join(resolve(directory), id);
@@ -185,7 +194,7 @@ export function filesOf(directory: string, topology: Topology, httpPort: number,
       url: `${secure ? 'https' : 'http'}://${HOST}:${httpPort + i}`,
       redisUrl: `${secure ? 'rediss' : 'redis'}://${HOST}:${redisPort}`,
       httpPort: httpPort + i,
-      peerPort: topology.port + PEER_PORT_OFFSET + i,
+      peerPort: firstPeerPort(topology) + i * (topology.peer_ports ?? 1),
       redisPort,
     };
   });
@@ -204,6 +213,7 @@ export function writeNodeConfigs(nodes: readonly NodeFiles[], topology: Topology
         peer: `${HOST}:${node.peerPort}`,
         redis: `${HOST}:${node.redisPort}`,
       },
+      workers: topology.workers,
       bootstrap: { nodes: peers, shards: topology.shards, replicas: topology.replicas },
       ...shared,
     });

@@ -4,8 +4,9 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterView, HttpSend } from '../../client/index.ts';
 import { CliError } from '../common/errors.ts';
+import { SupervisedProcess } from '../common/supervised-process.ts';
 import type { NodeFiles } from './dev-directory.ts';
-import { NodeProcess } from './node-process.ts';
+import { requestNodeStop, spawnNode } from './node-process.ts';
 import { probeCluster } from './readiness.ts';
 
 const POLL_MS = 150;
@@ -25,15 +26,19 @@ export interface SupervisorOptions {
 
 export class DevSupervisor {
   readonly #options: SupervisorOptions;
-  readonly #processes: readonly NodeProcess[];
+  readonly #processes: readonly SupervisedProcess[];
   #startupError: CliError | null = null;
   #stopped = false;
 
   constructor(options: SupervisorOptions) {
     this.#options = options;
-    const { program, restart, report } = options;
     this.#processes = options.nodes.map(
-      (files) => new NodeProcess({ files, program, restart, report, onCrash: (node) => this.#onCrash(node) }),
+      (files, i) =>
+        new SupervisedProcess({
+          spawn: () => spawnNode(options.program, files),
+          requestStop: requestNodeStop,
+          onExit: (cause, delayMs) => this.#onExit(files, this.#processes[i]!, cause, delayMs),
+        }),
     );
   }
 
@@ -41,13 +46,14 @@ export class DevSupervisor {
     for (const node of this.#processes) node.start();
   }
 
-  #onCrash(node: NodeProcess): void {
-    const allDown = this.#processes.every((other) => !other.running);
-    const { restart } = this.#options;
-    if (node.crashes < MAX_STARTUP_CRASHES && (restart || !allDown)) return;
-    this.#startupError ??= new CliError(
-      `${node.files.id} failed to start: ${lastLogLine(node.files)}; see ${node.files.log}`,
-    );
+  #onExit(files: NodeFiles, { crashes }: SupervisedProcess, cause: string, delayMs: number): boolean {
+    const { restart, report } = this.#options;
+    const next = restart ? `restarting in ${delayMs / 1_000}s` : 'not restarting (--no-restart)';
+    report(`${files.id} exited (${cause}); ${next}; log: ${files.log}`);
+    const allDown = this.#processes.every(({ isRunning }) => !isRunning);
+    if (crashes >= MAX_STARTUP_CRASHES || (!restart && allDown))
+      this.#startupError ??= new CliError(`${files.id} failed to start: ${lastLogLine(files)}; see ${files.log}`);
+    return restart;
   }
 
   /** Waits until every node is ready and every shard has a leader. Returns null if stopped first. */
@@ -58,9 +64,9 @@ export class DevSupervisor {
       if (this.#stopped) return null;
       if (this.#startupError !== null) throw this.#startupError;
       // With --no-restart, skip nodes that have exited.
-      const awaited = this.#processes.filter((node) => this.#options.restart || node.running);
+      const awaited = this.#options.nodes.filter((_, i) => this.#options.restart || this.#processes[i]!.isRunning);
       const state = await probeCluster(
-        awaited.map((node) => node.files.url),
+        awaited.map(({ url }) => url),
         send,
         token,
       );
@@ -74,7 +80,7 @@ export class DevSupervisor {
   }
 
   #logs(): string {
-    return this.#processes.map((node) => node.files.log).join(' ');
+    return this.#options.nodes.map(({ log }) => log).join(' ');
   }
 
   /** Stops all nodes gracefully and waits for them to exit. */

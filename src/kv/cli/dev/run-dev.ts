@@ -1,9 +1,13 @@
 /** Implements `quorate dev`: prepares the directory, starts the cluster and runs until a signal arrives. */
 
+import { availableParallelism } from 'node:os';
 import { join, resolve } from 'node:path';
+import { defaultShardsFor } from '../../api/limits/cluster-limits.ts';
 import { createAxiosSend } from '../../client/index.ts';
+import { readResources } from '../../config/resources/process-limits.ts';
 import { writeSecretFile } from '../../config/secret-file.ts';
 import type { LocalSecurity } from '../../config/tls/cert-directory.ts';
+import { autoWorkers } from '../../config/workers.ts';
 import { UsageError } from '../common/errors.ts';
 import { info, type OutputFormat, print, warn } from '../common/output.ts';
 import { CURL, exportLine, shellWord, variablePrefix } from '../common/shell.ts';
@@ -12,10 +16,10 @@ import { twoReplicaWarning } from '../render/cluster.ts';
 import {
   type DirectoryLock,
   filesOf,
+  firstPeerPort,
   isSecured,
   lockDirectory,
   type NodeFiles,
-  PEER_PORT_OFFSET,
   readTopology,
   refuseOutdated,
   refuseTakeover,
@@ -34,6 +38,7 @@ export interface DevOptions {
   readonly nodes: number | undefined;
   readonly shards: number | undefined;
   readonly replicas: number | undefined;
+  readonly workers: number | 'auto' | undefined;
   readonly port: number | undefined;
   readonly data: string;
   readonly secure: boolean;
@@ -50,12 +55,24 @@ const DEFAULTS: Topology = { nodes: 3, shards: 2, replicas: 3, port: 7001 };
 /** Time for the nodes of a killed supervisor to release their ports. */
 const STALE_LOCK_WAIT_MS = 6_000;
 
+/** Unlike the rest of a topology, the workers can change. Their peer ports then move, which the nodes cope with. */
+function withWorkers(topology: Topology, wanted: DevOptions['workers']): Topology {
+  const { workers: before = 1, peer_ports: ports = 1 } = topology;
+  // All nodes share this host.
+  const ofHost = (): number =>
+    autoWorkers(availableParallelism() / topology.nodes, readResources(1).memoryBytes / topology.nodes);
+  const workers = wanted === 'auto' ? Math.max(before, ofHost()) : (wanted ?? before);
+  return workers === before ? topology : { ...topology, workers, peer_ports: Math.max(ports, workers) };
+}
+
 function newTopology(options: DevOptions): Topology {
   const nodes = options.nodes ?? DEFAULTS.nodes;
   const replicas = options.replicas ?? Math.min(DEFAULTS.replicas, nodes);
   if (nodes < 2) throw new UsageError('--nodes: a cluster needs at least two nodes');
   if (replicas > nodes) throw new UsageError(`--replicas: ${replicas} exceeds the number of nodes (${nodes})`);
-  return { nodes, replicas, shards: options.shards ?? DEFAULTS.shards, port: options.port ?? DEFAULTS.port };
+  const topology = withWorkers({ ...DEFAULTS, nodes, replicas, port: options.port ?? DEFAULTS.port }, options.workers);
+  const { workers } = topology;
+  return { ...topology, shards: options.shards ?? (workers ? defaultShardsFor(nodes * workers) : DEFAULTS.shards) };
 }
 
 /** Warns about topology flags that differ from the existing cluster. */
@@ -75,24 +92,25 @@ interface Prepared {
 
 async function prepare(options: DevOptions, directory: string, lock: DirectoryLock): Promise<Prepared> {
   const found = options.fresh ? null : readTopology(directory);
-  const topology = found ?? newTopology(options);
+  const topology = found === null ? newTopology(options) : withWorkers(found, options.workers);
   if (found !== null) warnIgnored(options, topology, directory);
   const httpPort = options.port ?? topology.port;
   if (httpPort !== topology.port) {
-    const first = topology.port + PEER_PORT_OFFSET;
+    const first = firstPeerPort(topology);
     warn(`HTTP ports now start at ${httpPort}; peer ports cannot change and still start at ${first}`);
   }
   const secure = options.secure || (!options.fresh && isSecured(directory));
   refuseTakeover(directory, topology, secure);
   const nodes = filesOf(directory, topology, httpPort, secure);
-  const ports = nodes.flatMap((node) => [node.httpPort, node.peerPort, node.redisPort]);
+  const peerPorts = (first: number): number[] => Array.from({ length: topology.peer_ports ?? 1 }, (_, i) => first + i);
+  const ports = nodes.flatMap((node) => [node.httpPort, ...peerPorts(node.peerPort), node.redisPort]);
   const highest = Math.max(...ports);
   if (highest > 65_535) throw new UsageError(`--port: the cluster would need port ${highest}, above 65535`);
   if (new Set(ports).size < ports.length) throw new UsageError('--port: client ports and peer ports would overlap');
   await checkPorts(ports, lock.wasStale ? STALE_LOCK_WAIT_MS : 0);
   // After all checks, so that a command that is rejected deletes nothing.
   if (options.fresh) wipe(directory);
-  if (found === null) writeTopology(directory, topology);
+  if (topology !== found) writeTopology(directory, topology);
   const tls = secure ? await import('../../config/tls/cert-directory.ts') : undefined;
   const security = await tls?.secureLocalCluster(
     directory,
@@ -146,7 +164,7 @@ function announce(options: DevOptions, directory: string, { topology, nodes, sec
   };
   return print(options.output, result, (colors) =>
     [
-      `${colors.green('ready')}: ${topology.nodes} nodes, data in ${directory}`,
+      `${colors.green('ready')}: ${topology.nodes} nodes${(topology.workers ?? 1) > 1 ? ` of ${topology.workers} workers` : ''}, data in ${directory}`,
       ...nodes.map((node) => `  ${node.id}  ${node.url}  ${node.redisUrl}  log ${node.log}`),
       '',
       `web console: ${colors.bold(result.console)}`,

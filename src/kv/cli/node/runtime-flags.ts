@@ -34,21 +34,25 @@ export const ALLOCATOR_VARIABLES = { MALLOC_ARENA_MAX: '2' };
 
 const nameOf = (flag: string): string => flag.replaceAll('_', '-').replace(/^--(no-)?|=.*/g, '');
 
+/** Those of the flags that the user has not chosen. */
+export function missingFlags(flags: readonly string[]): string[] {
+  const given = [...process.execArgv, ...(process.env['NODE_OPTIONS']?.split(' ') ?? [])].map(nameOf);
+  return flags.filter((flag) => !given.includes(nameOf(flag)));
+}
+
 /** Applies the settings that the user has not chosen. Where possible, it restarts the program under the same pid. */
 export function tuneRuntime(): void {
   const { env, execPath, execArgv, argv } = process;
   env['UV_THREADPOOL_SIZE'] ??= THREAD_POOL_SIZE;
-  const given = [...execArgv, ...(env['NODE_OPTIONS']?.split(' ') ?? [])].map(nameOf);
-  const missing = (flags: readonly string[]): string[] => flags.filter((flag) => !given.includes(nameOf(flag)));
   // `execve` would close the IPC channel to a process manager.
-  if (missing(NODE_FLAGS).length > 0 && process.channel === undefined && process.platform !== 'win32') {
-    process.execve!(execPath, [execPath, ...missing(NODE_FLAGS), ...execArgv, ...argv.slice(1)], {
+  if (missingFlags(NODE_FLAGS).length > 0 && process.channel === undefined && process.platform !== 'win32') {
+    process.execve!(execPath, [execPath, ...missingFlags(NODE_FLAGS), ...execArgv, ...argv.slice(1)], {
       ...ALLOCATOR_VARIABLES,
       ...env,
     });
   }
   const { setFlagsFromString } = process.getBuiltinModule('node:v8');
-  for (const flag of missing([...RUNTIME_FLAGS, FAST_GROWTH_FLAG])) setFlagsFromString(flag);
+  for (const flag of missingFlags([...RUNTIME_FLAGS, FAST_GROWTH_FLAG])) setFlagsFromString(flag);
   // The main heap is sized by now. These flags would override the log worker's own limit.
   setFlagsFromString('--min-semi-space-size=0 --max-semi-space-size=0');
 }

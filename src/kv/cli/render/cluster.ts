@@ -1,5 +1,6 @@
 /** Renders the node table, snapshot transfers and warnings about reduced redundancy. */
 import type { SnapshotTransferView } from '../../api/index.ts';
+import { shardsOfWorker, workersText } from '../../api/telemetry/cluster-status.ts';
 import type { ClusterView, NodeView } from '../../client/index.ts';
 import type { Colors } from '../common/output.ts';
 import { byteText, durationText, labelText, plural } from './format.ts';
@@ -9,16 +10,35 @@ function nodeStateText(colors: Colors, state: string): string {
   return state === 'healthy' ? colors.green(state) : state === 'down' ? colors.red(state) : colors.yellow(state);
 }
 
-const COLUMNS = ['NODE', 'STATE', numeric('REPLICAS'), numeric('LEADERS'), 'HTTP', 'PEER', 'LABELS', 'SINCE'];
-
 /** Without `view`, the replica and leader counts show as `-`. */
 export function renderNodes(colors: Colors, nodes: readonly NodeView[], view: ClusterView | null): Promise<string> {
-  const rows = nodes.map(({ id, state, http, peer, labels, since }) => {
+  const hasWorkers = nodes.some(({ workers = [] }) => workers.length > 1);
+  const rows = nodes.map(({ id, state, workers = [], http, peer, labels, since }) => {
     const load = view === null ? null : replicasOn(id, view);
     const counts = load === null ? ['-', '-'] : [String(load.replicas.length), String(load.leads.length)];
-    return [id, nodeStateText(colors, state), ...counts, http, peer, labelText(labels), since];
+    return [
+      id,
+      nodeStateText(colors, state),
+      ...(hasWorkers ? [workersText(workers)] : []),
+      ...counts,
+      http,
+      peer,
+      labelText(labels),
+      since,
+    ];
   });
-  return renderTable(colors, COLUMNS, rows);
+  const counts = [...(hasWorkers ? ['WORKERS'] : []), 'REPLICAS', 'LEADERS'].map(numeric);
+  return renderTable(colors, ['NODE', 'STATE', ...counts, 'HTTP', 'PEER', 'LABELS', 'SINCE'], rows);
+}
+
+export function renderWorkers(colors: Colors, view: ClusterView): Promise<string> {
+  const rows = view.nodes.flatMap((node) =>
+    (node.workers ?? []).map(({ id, worker, state, peer, since }) => {
+      const { replicas, leads } = shardsOfWorker(view, node.id, worker);
+      return [id, nodeStateText(colors, state), replicas.join(',') || '-', leads.join(',') || '-', peer, since];
+    }),
+  );
+  return renderTable(colors, ['WORKER', 'STATE', 'SHARDS', 'LEADS', 'PEER', 'SINCE'], rows);
 }
 
 interface NodeReplicas {

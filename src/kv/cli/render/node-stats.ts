@@ -14,12 +14,22 @@ const COLUMNS = [
 const latencyText = (ms: number): string => (ms < 10 ? `${ms.toFixed(2)}ms` : durationText(ms));
 const offsetText = (ms: number): string => `${ms < 0 ? '-' : ms > 0 ? '+' : ''}${durationText(Math.abs(ms))}`;
 
-export async function renderNodeStats(colors: Colors, nodes: readonly NodeView[], stats: StatsView): Promise<string> {
+export async function renderNodeStats(
+  colors: Colors,
+  nodes: readonly NodeView[],
+  stats: StatsView,
+  showsWorkers = false,
+): Promise<string> {
   // The mark also shows without colors.
   const cell = (text: string | undefined, concern?: Concern): string =>
     concern === undefined ? (text ?? '-') : (concern === 'error' ? colors.red : colors.yellow)(`${text} !`);
-  const rows = nodes.map(({ id }) => {
-    const node = stats.nodes.find((candidate) => candidate.id === id);
+  const all = stats.nodes.flatMap((node) => [node, ...(node.workers ?? [])]);
+  const shown = nodes.flatMap(({ id, workers = [] }) => [
+    { id },
+    ...(showsWorkers && workers.length > 1 ? workers : []),
+  ]);
+  const rows = shown.map(({ id }) => {
+    const node = all.find((candidate) => candidate.id === id);
     if (node === undefined) return [id, colors.red('no response'), ...COLUMNS.slice(2).map(() => '-')];
     const { version, cpu, memory, disk_sync: sync } = node;
     const concerns = concernsOf(node, stats.nodes);

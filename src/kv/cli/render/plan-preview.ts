@@ -120,7 +120,7 @@ export const replicaChangeLines = ({ replica_changes: changes = [] }: PlanView):
   changes.map(({ shard, before, after, phase }) => {
     const added = after.filter((node) => !before.includes(node)).map((node) => `+${node}`);
     const removed = before.filter((node) => !after.includes(node)).map((node) => `-${node}`);
-    const nodes = [...added, ...removed].join(' ') || 'same members';
+    const nodes = [...added, ...removed].join(' ') || 'same nodes';
     return `${shard} ${change(String(before.length), String(after.length))} replicas (${nodes}): ${phase}`;
   });
 

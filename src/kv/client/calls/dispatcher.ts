@@ -144,7 +144,19 @@ export class Dispatcher {
     const sentMs = clock.monotonicMs();
     try {
       const url = base + target;
-      const response = await send({ method, url, headers, body, stream, longPoll, timeoutMs, connectMs, signal });
+      const worker = directory.workerAt(base, slot);
+      const response = await send({
+        method,
+        url,
+        headers,
+        body,
+        stream,
+        longPoll,
+        worker,
+        timeoutMs,
+        connectMs,
+        signal,
+      });
       const { status, headers: received } = response;
       const { 'x-quorate-epoch': epoch = '', 'x-quorate-shard': shard, 'x-quorate-session': sessionToken } = received;
       const responder = received['x-quorate-cluster'];

@@ -62,8 +62,8 @@ export class LeaderDirectory {
   readonly #penalties = new Map<string, Penalty>();
   /** By address: how long aborted attempts have waited since its last response, and when the latest was aborted. */
   readonly #silences = new Map<string, { readonly waitedMs: number; readonly untilMs: number }>();
-  /** Leader node by shard. */
-  readonly #leaders = new Map<string, string>();
+  /** By shard. The worker is known only if the node has several. */
+  readonly #leaders = new Map<string, { readonly node: string; readonly worker?: number | undefined }>();
   /** The addresses whose latest attempt has failed. */
   readonly #failing = new Set<string>();
   #map: CachedMap | null = null;
@@ -154,8 +154,14 @@ export class LeaderDirectory {
     const map = this.#map;
     if (map === null || !this.#options.direct) return null;
     const shard = this.shardOf(slot);
-    const node = shard === undefined ? undefined : this.#leaders.get(shard);
+    const node = shard === undefined ? undefined : this.#leaders.get(shard)?.node;
     return node === undefined ? null : (map.nodes.get(node) ?? null);
+  }
+
+  /** The worker that leads the slot's shard, if `base` is its node and has several. */
+  workerAt(base: string, slot: number | null): number | undefined {
+    const worker = slot === null ? undefined : this.#leaders.get(this.shardOf(slot) ?? '')?.worker;
+    return worker !== undefined && this.#leaderOf(slot!) === base ? worker : undefined;
   }
 
   #penaltyMs(base: string): number {
@@ -250,7 +256,7 @@ export class LeaderDirectory {
   }
 
   setLeader(shard: string, leader: string): void {
-    this.#leaders.set(shard, leader);
+    if (this.#leaders.get(shard)?.node !== leader) this.#leaders.set(shard, { node: leader });
   }
 
   /** Returns true if the caller should fetch the cluster view now. Limited to twice a second. */
@@ -276,7 +282,7 @@ export class LeaderDirectory {
     view.shards.forEach((shard, index) => {
       const parsed = parseSlots(shard.slots);
       for (const [first, last] of parsed.ok ? parsed.slots : []) owners.fill(index, first, last + 1);
-      if (shard.leader !== null) this.#leaders.set(shard.id, shard.leader);
+      if (shard.leader !== null) this.#leaders.set(shard.id, { node: shard.leader, worker: shard.leader_worker });
     });
     // Use HTTPS if the nodes have TLS, even if the endpoint (perhaps a local proxy) does not. Never downgrade.
     const scheme = view.tls ? 'https://' : this.#scheme;

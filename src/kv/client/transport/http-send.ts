@@ -19,6 +19,8 @@ export interface HttpRequest {
   readonly stream?: boolean | undefined;
   /** The node holds the request for a while, so it must not occupy a connection that other requests wait for. */
   readonly longPoll?: boolean | undefined;
+  /** The worker of the node that should get the request. Any other forwards it, so a transport may ignore this. */
+  readonly worker?: number | undefined;
 }
 
 export interface HttpResponse {

@@ -14,7 +14,7 @@ const SWEEP_GAP_MS = 1_000;
 const MIN_SILENCE_MS = 100;
 
 export class IdleConnections {
-  readonly #agents: readonly HttpAgent[];
+  readonly #agents: () => readonly HttpAgent[];
   /**
    * When each connection's last request began. The end of the request would not do, because a process that thaws first
    * reads the responses that arrived long ago. Uses the wall clock, which also runs while the host is suspended.
@@ -22,7 +22,7 @@ export class IdleConnections {
   readonly #usedMs = new WeakMap<Socket, number>();
   #sweptMs = 0;
 
-  constructor(agents: readonly HttpAgent[]) {
+  constructor(agents: () => readonly HttpAgent[]) {
     this.#agents = agents;
   }
 
@@ -54,7 +54,7 @@ export class IdleConnections {
 
   #closeUnusedSince(sinceMs: number): void {
     const nowMs = Date.now();
-    for (const socket of this.#agents.flatMap(({ freeSockets }) => Object.values(freeSockets).flat())) {
+    for (const socket of this.#agents().flatMap(({ freeSockets }) => Object.values(freeSockets).flat())) {
       const usedMs = (socket && this.#usedMs.get(socket)) ?? 0;
       // A time in the future means that the clock was set back, so the age is unknown.
       if (usedMs <= sinceMs || usedMs > nowMs) socket?.destroy();

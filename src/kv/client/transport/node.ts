@@ -14,6 +14,7 @@ import type { QuorateClientOptions } from '../types.ts';
 import { IdleConnections } from './idle-connections.ts';
 import type { Platform } from './platform.ts';
 import { followTrust } from './trust.ts';
+import { WorkerConnections } from './worker-connections.ts';
 
 /**
  * Reports when a request has a connection. An error code cannot tell whether it had one: Linux also reports
@@ -49,6 +50,8 @@ class TrustingAgent extends HttpsAgent {
   }
 }
 
+const ONE_CONNECTION: AgentOptions = { keepAlive: true, maxSockets: 1 };
+
 export function createPlatform(ca: QuorateClientOptions['ca']): Platform {
   const trust = followTrust(ca);
   const agentsWith = (options: AgentOptions) => ({
@@ -60,7 +63,8 @@ export function createPlatform(ca: QuorateClientOptions['ca']): Platform {
   const unpooled = agentsWith({});
   // Long polls would exhaust the pool too. They get keep-alive agents, because a lock waiter repeats its poll.
   const polling = agentsWith({ keepAlive: true });
-  const agents: HttpAgent[] = [pooled, unpooled, polling].flatMap(Object.values);
+  const byWorker = new WorkerConnections();
+  const agents = (): HttpAgent[] => [...[pooled, unpooled, polling].flatMap(Object.values), ...byWorker.agents];
   const idle = new IdleConnections(agents);
   return {
     defaults: {
@@ -72,12 +76,19 @@ export function createPlatform(ca: QuorateClientOptions['ca']): Platform {
       // Ignore HTTP_PROXY.
       proxy: false,
     },
-    configure: ({ stream, longPoll }, onConnect, abandoned) => ({
+    configure: ({ stream, longPoll, worker }, onConnect, abandoned) => ({
       ...(stream ? unpooled : longPoll ? polling : pooled),
       transport: {
         request(options: RequestOptions, onResponse: (response: IncomingMessage) => void): ClientRequest {
           idle.closeOld();
-          const request = (options.protocol === 'https:' ? requestHttps : requestHttp)(options, onResponse);
+          const isSecure = options.protocol === 'https:';
+          const send = (agent = options.agent): ClientRequest =>
+            (isSecure ? requestHttps : requestHttp)({ ...options, agent }, onResponse);
+          const newAgent = (): HttpAgent =>
+            isSecure ? new TrustingAgent(ONE_CONNECTION, trust) : new HttpAgent(ONE_CONNECTION);
+          const isAimed = worker !== undefined && !stream && !longPoll;
+          const origin = `${options.protocol}${options.hostname}:${options.port}`;
+          const request = (isAimed && byWorker.request(origin, worker, newAgent, send)) || send();
           idle.track(request, abandoned);
           return request.once('socket', (socket) => watchSocket(socket, onConnect));
         },
@@ -87,7 +98,7 @@ export function createPlatform(ca: QuorateClientOptions['ca']): Platform {
     // A stream that is aborted before it is read must not raise an unhandled error.
     chunksOf: (body) => (body as IncomingMessage).on('error', () => {}),
     close() {
-      for (const agent of agents) agent.destroy();
+      for (const agent of agents()) agent.destroy();
     },
   };
 }

@@ -1,10 +1,13 @@
 /**
- * Finds the groups whose majority depends on a node, and has them repaired before this node stops. See
+ * Finds the groups whose majority depends on a node, and has them repaired before this node stops. One worker does
+ * that for all of its node. See
  * docs/design/stopping.md.
  */
 import type { GroupId, NodeId } from '../../../raft/index.ts';
+import { inSameNode, nodeOfWorker } from '../../../raft/transport/worker-id.ts';
 import {
   CONTROLLER_GROUP,
+  countNodes,
   type DemandView,
   DRIVER_DEFAULTS,
   groupName,
@@ -24,6 +27,7 @@ import {
   stopRepair,
   stopRisk,
   voterSets,
+  workersOf,
 } from '../../../shardctrl/index.ts';
 import type { ProblemCause } from '../../api/admin/cluster.ts';
 import type { DiskSpaceGuard } from '../capacity/disk-space-guard.ts';
@@ -88,7 +92,7 @@ export class StopGuard {
     const remaining = localMap.nodes.filter(
       ({ id }) => nodes.faultOf(id, CONTROLLER_GROUP) === null || nodes.acceptsReplicas(id),
     );
-    const hasController = remaining.length >= 2 && hasMajority(nodesOf(localMap.controller), nodes.isRunning);
+    const hasController = countNodes(remaining) >= 2 && hasMajority(nodesOf(localMap.controller), nodes.isRunning);
     const latest = hasController ? await controller.members(deadline.limit(CALL_TIMEOUT_MS)) : null;
     const { map, changes } = latest ?? { map: localMap, changes: [] };
     const reportedByLeader = new Map<GroupId, Map<NodeId, MemberFault>>();
@@ -135,7 +139,7 @@ export class StopGuard {
       if (liveness.relaysTo(id).length > 0 || (await liveness.probe(id))) responded.add(id);
     });
     await withTimeout(clock, Promise.all(probes), deadline.limit(CALL_TIMEOUT_MS), []);
-    const isStopping = (id: NodeId): boolean => id === stopping || liveness.isStopping(id);
+    const isStopping = (id: NodeId): boolean => inSameNode(id, stopping) || liveness.isStopping(id);
     // One late heartbeat must not end a repair, unless its sender was about to exit.
     const isRunning = (id: NodeId): boolean => responded.has(id) || (liveness.isReachable(id) && !isStopping(id));
     return {
@@ -167,16 +171,17 @@ export class StopGuard {
 
   async #untilSafe(deadline: Deadline, waitsForMembers: boolean): Promise<void> {
     const { self, clock, maps, liveness, event } = this.#options;
+    const node = nodeOfWorker(self);
     const settling = new Deadline(clock, SETTLE_MS);
     let election = new Deadline(clock, LEADERLESS_MS);
-    for (let round = 1; maps.map?.nodes.some(({ id }) => id === self); round++) {
-      const assessment = await this.assess(self, maps.map, deadline);
+    for (let round = 1; maps.map?.nodes.some(({ id }) => id === node); round++) {
+      const assessment = await this.assess(node, maps.map, deadline);
       const { view, risks } = assessment;
       this.dependentGroups = risks.length;
       if (risks.length === 0 || view.map.nodes.every(({ id }) => liveness.isStopping(id) && view.isRunning(id))) return;
       const fields = { groups: risks.length, reasons: risks.slice(0, MAX_LOGGED_REASONS).map(({ reason }) => reason) };
       const warn = (cause: string): void =>
-        event('warn', `stopping although a majority depends on ${self}: ${cause}`, { event: 'stop_unsafe', ...fields });
+        event('warn', `stopping although a majority depends on ${node}: ${cause}`, { event: 'stop_unsafe', ...fields });
       const { capacity } = await this.#options.diskUse.measure(view.map, deadline.limit(CALL_TIMEOUT_MS));
       const measured = { ...view, headroom: new Headroom(view.map, capacity) };
       const repairable = risks.flatMap(({ group, isLeaderless }) =>
@@ -190,7 +195,7 @@ export class StopGuard {
       else if (election.isExpired() || !(waitsForMembers || risks.some(({ isLeaderless }) => isLeaderless)))
         return warn('a repair needs a spare node and a working majority');
       if (round === 1)
-        event('info', `${self} will stop once no majority depends on it`, { event: 'stop_delayed', ...fields });
+        event('info', `${node} will stop once no majority depends on it`, { event: 'stop_delayed', ...fields });
       if (settling.isExpired()) await this.#repairOne(measured, repairable, deadline);
       // An assessment with too little time would report healthy peers as unreachable.
       if (!(await deadline.wait(isWaiting ? WAITING_POLL_MS : POLL_MS, CALL_TIMEOUT_MS)))
@@ -206,7 +211,7 @@ export class StopGuard {
    */
   #isWorthWaiting(view: StopView, group: GroupId): boolean {
     const { self, liveness, health } = this.#options;
-    const others = view.map.nodes.map(({ id }) => id).filter((id) => id !== self);
+    const others = view.map.nodes.map(({ id }) => id).filter((id) => !inSameNode(id, self));
     const works = (id: NodeId): boolean => view.isRunning(id) && reportedFault(health, id, group) !== 'degraded';
     return (
       hasMajority(nodesOf(groupOf(view.map, group)!), works) &&
@@ -220,10 +225,13 @@ export class StopGuard {
    * waiting nodes as members that stay. They do stay until it is back, because they do not count it.
    */
   #goesFirst({ view, risks }: Assessment): boolean {
-    const { self, liveness, health } = this.#options;
+    const { liveness, health } = this.#options;
     const faultOf: StopView['faultOf'] = (id, group) => {
       const fault = view.faultOf(id, group);
-      return fault === 'stopping' && id > self && liveness.isWaiting(id) ? reportedFault(health, id, group) : fault;
+      const isWaiting = (): boolean => workersOf(view.map, id).some((worker) => liveness.isWaiting(worker.id));
+      return fault === 'stopping' && nodeOfWorker(id) > view.node && isWaiting()
+        ? reportedFault(health, id, group)
+        : fault;
     };
     return risks.every(({ group, isLeaderless }) => !isLeaderless && stopRisk({ ...view, faultOf }, group) === null);
   }

@@ -10,7 +10,7 @@
  *                 share its connection or its batch.
  */
 import type { GroupId, NodeId, Transport } from '../../../raft/index.ts';
-import { shardName } from '../../../shardctrl/index.ts';
+import { countNodes, shardName } from '../../../shardctrl/index.ts';
 import type { ApiError } from '../../api/index.ts';
 import { formatDuration } from '../../api/text/duration.ts';
 import { quotedKey } from '../../api/text/key-json.ts';
@@ -160,7 +160,7 @@ export class ShardOutages {
     if (maps.map === null) return false;
     const { nodes, shards } = maps.map;
     const reached = nodes.filter(({ id }) => id === rpc.self || (liveness.responds(id) && liveness.isReachable(id)));
-    if (2 * reached.length > nodes.length) return false;
+    if (2 * countNodes(reached) > countNodes(nodes)) return false;
     const isStarting = this.#polls < STARTING_POLLS;
     return !shards.some(({ id }) => health.knowsLeader(id) || !(isStarting || this.isUnreachable(id)));
   }

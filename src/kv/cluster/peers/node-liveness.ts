@@ -56,6 +56,10 @@ const heartbeatSchema = z.object({
   initialVoters: z.array(z.string()).max(100),
   /** The members' incarnations, as far as the sender has fixed them. Sent only if either side lacks the cluster id. */
   incarnations: z.record(z.string(), z.string()).optional(),
+  /** The `workers` setting of the sender's node. Omitted if that is 1. */
+  workers: z.int().min(1).optional(),
+  /** From the first worker of an initial member, until the cluster exists: the other workers of its node. */
+  siblings: z.array(nodeEntrySchema).optional(),
   /** The sender's process start time on its own clock. */
   startedMs: z.number(),
   /** The highest feature level of the sender's build, and the minimum level of its data directory. */

@@ -68,6 +68,9 @@ interface PeerManagerOptions {
   readonly self: NodeEntry;
   /** Null until this node has received its first map. */
   readonly clusterId: string | null;
+  /** See the fields of `Heartbeat`. */
+  readonly workers: number;
+  readonly siblings: readonly NodeEntry[];
   /** What earlier processes have passed to the `store`. */
   readonly savedPeers: ReadonlyMap<NodeId, PeerAddress>;
   readonly savedFences: ReadonlyMap<string, FenceKind>;
@@ -289,7 +292,7 @@ export class PeerManager {
   }
 
   #localStatus(to: NodeId): LocalStatus {
-    const { self, maps, leaders, liveness, diskGuard, initialVoters } = this.#options;
+    const { self, maps, leaders, liveness, diskGuard, initialVoters, workers, siblings } = this.#options;
     const hasOurMap = liveness.isHealthy(to) && liveness.lastHeartbeat(to)!.epoch >= maps.epoch;
     const losses = this.losses.refresh();
     const incarnations = this.#incarnationsFor(to);
@@ -302,6 +305,8 @@ export class PeerManager {
       joins: this.#asksToJoin,
       initialVoters: initialVoters(),
       ...(incarnations === undefined ? {} : { incarnations }),
+      ...(workers > 1 && { workers }),
+      ...(this.#clusterId === null && siblings.length > 0 && { siblings }),
       startedMs: this.#startedMs,
       supportedLevel: this.#options.levels.supported,
       minLevel: this.#options.levels.min,

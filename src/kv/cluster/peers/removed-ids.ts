@@ -5,6 +5,7 @@
  * what stays true forever: that one incarnation was drained, or that the id was removed permanently.
  */
 import { type Admission, type Clock, type Identity, type NodeId, removalRejection } from '../../../raft/index.ts';
+import { isFirstWorker } from '../../../raft/transport/worker-id.ts';
 import { mayReuseId, reusableId } from '../../../shardctrl/index.ts';
 import type { ShardMapCache } from '../map/shard-map-cache.ts';
 
@@ -55,9 +56,13 @@ export class RemovedIds {
     return `${text}, or restart it${isEarlier ? ' on an empty data_dir' : ''} to join again`;
   }
 
-  /** The removed nodes whose processes are still running. */
+  /** The removed nodes whose processes are still running. A node stops its other workers by itself. */
   running(): readonly NodeId[] {
     const sinceMs = this.#clock.monotonicMs() - RUNNING_TTL_MS;
-    return this.#maps.map?.gone.filter((node) => (this.#rejections.get(node)?.atMs ?? sinceMs) > sinceMs) ?? [];
+    return (
+      this.#maps.map?.gone.filter(
+        (node) => isFirstWorker(node) && (this.#rejections.get(node)?.atMs ?? sinceMs) > sinceMs,
+      ) ?? []
+    );
   }
 }

@@ -5,9 +5,12 @@
  *
  * Each node keeps its own copy and compares it with its peers' copies once a second. A node *has the time* once its copy
  * is confirmed. Before that, after a start or a possible suspend, the copy is only an estimate.
+ *
+ * The workers of a node have a copy each, but share their clocks. They therefore count as one in medians and majorities.
  */
 import * as z from 'zod';
 import { type Clock, type NodeId, wallClockOffsetMs } from '../../../raft/index.ts';
+import { nodeOfWorker } from '../../../raft/transport/worker-id.ts';
 import { MAX_DRIFT, WriteDeadlines } from './write-deadlines.ts';
 
 const SAMPLE_TTL_MS = 10_000;
@@ -53,6 +56,8 @@ interface Bounds {
  * has bounds, because the peer read it at an unknown point of the round trip (Cristian 1989).
  */
 interface Sample extends Bounds {
+  /** The node of the worker that was sampled. */
+  readonly node: NodeId;
   /** The bounds that this sample and the earlier ones give together. */
   readonly narrowed: Bounds;
   readonly wallMs: number;
@@ -64,6 +69,8 @@ interface Sample extends Bounds {
 
 export interface ClusterClockOptions {
   readonly clock: Clock;
+  /** This worker. Only needed if its node has others. */
+  readonly self?: NodeId;
   /** The number of nodes in the cluster, including this one. Infinite if it is unknown. */
   readonly nodeCount: () => number;
   /** The highest timestamp in the state or the log of a local replica, or 0. */
@@ -95,6 +102,7 @@ export class ClusterClock {
   readonly deadlines = new WriteDeadlines(this);
   readonly #options: ClusterClockOptions;
   readonly #clock: Clock;
+  readonly #node: NodeId;
   readonly #samples = new Map<NodeId, Sample>();
   /** Cluster time minus the monotonic clock. */
   #baseMs: number;
@@ -121,6 +129,7 @@ export class ClusterClock {
   constructor(options: ClusterClockOptions) {
     this.#options = options;
     this.#clock = options.clock;
+    this.#node = nodeOfWorker(options.self ?? '');
     this.#savedOffsetMs = options.savedOffsetMs;
     this.#wallBaseMs = wallClockOffsetMs(this.#clock);
     this.#baseMs = this.#wallBaseMs;
@@ -166,7 +175,7 @@ export class ClusterClock {
     const bounds = { lowMs: clusterMs - now, highMs: clusterMs - now + roundTripMs };
     const narrowed = narrow(bounds, this.#samples.get(node), now);
     const wall = { wallMs: wallMs + roundTripMs / 2 - now, wallOffsetMs: wallMs - clusterMs };
-    this.#samples.set(node, { ...bounds, narrowed, ...wall, hasTime, receivedMs: now });
+    this.#samples.set(node, { node: nodeOfWorker(node), ...bounds, narrowed, ...wall, hasTime, receivedMs: now });
     // Taking the median of all samples for each sample costs quadratic time. A peer that still agrees with its earlier
     // samples and with this copy cannot move this copy.
     const agrees =
@@ -185,6 +194,26 @@ export class ClusterClock {
     this.#samples.delete(node);
   }
 
+  /**
+   * The median over the nodes, each of which counts with the median over its workers.
+   * @param own this worker's value, or null if it does not count
+   */
+  #median(
+    middle: typeof lowerMedian,
+    own: number | null,
+    samples: readonly Sample[],
+    read: (sample: Sample) => number,
+  ): number {
+    const byNode = new Map<NodeId, number[]>(own === null ? [] : [[this.#node, [own]]]);
+    for (const sample of samples) byNode.getOrInsert(sample.node, []).push(read(sample));
+    return middle([...byNode.values()].map(middle));
+  }
+
+  /** How many nodes the samples come from, if this one is always included. */
+  #countWithSelf(samples: readonly Sample[]): number {
+    return new Set([this.#node, ...samples.map(({ node }) => node)]).size;
+  }
+
   /** Call when the samples or this copy have changed. Of two middle copies, either may become the median. */
   #measureError(): void {
     const baseMs = this.#baseMs;
@@ -192,8 +221,8 @@ export class ClusterClock {
     const peers = [...this.#samples.values()].filter(
       ({ hasTime, lowMs, highMs }) => hasTime || pulledInto(baseMs, lowMs, highMs, TOLERANCE_MS) === baseMs,
     );
-    const lowMs = lowerMedian([0, ...peers.map(({ narrowed }) => narrowed.lowMs - baseMs)]);
-    const highMs = upperMedian([0, ...peers.map(({ narrowed }) => narrowed.highMs - baseMs)]);
+    const lowMs = this.#median(lowerMedian, 0, peers, ({ narrowed }) => narrowed.lowMs - baseMs);
+    const highMs = this.#median(upperMedian, 0, peers, ({ narrowed }) => narrowed.highMs - baseMs);
     const nearestMs = Math.trunc(pulledInto(0, lowMs, highMs, 0));
     // A copy that stays further ahead was raised to a stored timestamp, and the peers are about to follow it.
     const isPrecise = highMs - lowMs <= PRECISE_MS && nearestMs >= -TOLERANCE_MS;
@@ -210,15 +239,16 @@ export class ClusterClock {
    * this node therefore adopts no time that is later than its own estimate.
    */
   #canAdopt(confirmed: readonly Sample[]): boolean {
-    const lowMs = lowerMedian(confirmed.map((sample) => sample.lowMs));
-    return confirmed.length * 2 > this.#options.nodeCount() || lowMs <= this.#baseMs + this.#uncertaintyMs + JUMP_MS;
+    const lowMs = this.#median(lowerMedian, null, confirmed, (sample) => sample.lowMs);
+    const nodes = new Set(confirmed.map(({ node }) => node)).size;
+    return nodes * 2 > this.#options.nodeCount() || lowMs <= this.#baseMs + this.#uncertaintyMs + JUMP_MS;
   }
 
   /** Moves this copy to the samples' median. Of two middle values it takes the lower, which only lengthens TTLs. */
   #follow(samples: readonly Sample[], countsSelf: boolean): void {
-    const own = countsSelf ? [this.#baseMs] : [];
-    const lowMs = lowerMedian([...own, ...samples.map((sample) => sample.lowMs)]);
-    const highMs = lowerMedian([...own, ...samples.map((sample) => sample.highMs)]);
+    const own = countsSelf ? this.#baseMs : null;
+    const lowMs = this.#median(lowerMedian, own, samples, (sample) => sample.lowMs);
+    const highMs = this.#median(lowerMedian, own, samples, (sample) => sample.highMs);
     const beforeMs = this.#baseMs;
     this.#baseMs = pulledInto(beforeMs, lowMs, highMs, TOLERANCE_MS);
     this.#hasTime = true;
@@ -262,14 +292,14 @@ export class ClusterClock {
   isSyncedAmong(nodes: readonly NodeId[], count: number = nodes.length): boolean {
     this.#detectJump();
     const sinceMs = this.#clock.monotonicMs() - SAMPLE_TTL_MS;
-    let sampled = 1;
+    const sampled = [this.#node];
     for (const node of nodes) {
       const sample = this.#samples.get(node);
-      if (sample === undefined || sample.receivedMs <= sinceMs) continue;
+      if (sample === undefined || sample.receivedMs <= sinceMs || sampled.includes(sample.node)) continue;
       // A peer whose unconfirmed estimate is earlier does not count, because it may yet move this copy back.
-      if (!this.#hasTime || sample.hasTime || sample.highMs + JUMP_MS >= this.#baseMs) sampled++;
+      if (!this.#hasTime || sample.hasTime || sample.highMs + JUMP_MS >= this.#baseMs) sampled.push(sample.node);
     }
-    if (sampled * 2 <= count) return false;
+    if (sampled.length * 2 <= count) return false;
     if (this.#hasTime) return !this.#isContested();
     this.#chooseEstimate(count);
     return this.#hasTime && this.isSyncedAmong(nodes, count);
@@ -279,11 +309,11 @@ export class ClusterClock {
   #chooseEstimate(count: number): void {
     const now = this.#clock.monotonicMs();
     const samples = [...this.#samples.values()];
-    const agreeing = samples.filter(
-      ({ lowMs, highMs }) => pulledInto(this.#baseMs, lowMs, highMs, TOLERANCE_MS) === this.#baseMs,
-    ).length;
-    const isComplete = samples.length + 1 >= this.#options.nodeCount();
-    if (!isComplete && (agreeing === 0 || (agreeing + 1) * 2 <= count)) {
+    const agreeing = this.#countWithSelf(
+      samples.filter(({ lowMs, highMs }) => pulledInto(this.#baseMs, lowMs, highMs, TOLERANCE_MS) === this.#baseMs),
+    );
+    const isComplete = this.#countWithSelf(samples) >= this.#options.nodeCount();
+    if (!isComplete && (agreeing === 1 || agreeing * 2 <= count)) {
       this.#tieEndsMs ??= now + TIE_WAIT_MS;
       if (now < this.#tieEndsMs) return;
       // The only replica of a group has no second clock to consult, so it does not count its downtime.
@@ -305,11 +335,11 @@ export class ClusterClock {
 
   /** Derives the Unix time from the median of the wall clocks. It stays as it is while they are evenly split. */
   #followWallClocks(): void {
-    const peers = [...this.#samples.values()].map((sample) =>
-      sample.hasTime ? sample.wallOffsetMs : sample.wallMs - this.#baseMs,
-    );
-    const offsets = [this.#wallBaseMs - this.#baseMs, ...peers];
-    const [lowMs, highMs] = [lowerMedian(offsets), upperMedian(offsets)];
+    const medianOffset = (middle: typeof lowerMedian): number =>
+      this.#median(middle, this.#wallBaseMs - this.#baseMs, [...this.#samples.values()], (sample) =>
+        sample.hasTime ? sample.wallOffsetMs : sample.wallMs - this.#baseMs,
+      );
+    const [lowMs, highMs] = [medianOffset(lowerMedian), medianOffset(upperMedian)];
     const targetOf = (offsetMs: number): number => Math.round(pulledInto(offsetMs, lowMs, highMs, OFFSET_STEP_MS));
     // Clocks that agree with cluster time again have been corrected, and need no waiting period.
     const targetMs = targetOf(0) === 0 && highMs - lowMs <= OFFSET_STEP_MS ? 0 : targetOf(this.unixOffsetMs);
@@ -369,10 +399,9 @@ export class ClusterClock {
 
   /** The median of the nodes' copies. Nodes agree on it more closely than on `nowMs`, but it jitters. */
   medianMs(): number {
-    const peers = [...this.#samples.values()].flatMap(({ lowMs, highMs, hasTime }) =>
-      hasTime ? (lowMs + highMs) / 2 : [],
-    );
-    return this.#clock.monotonicMs() + lowerMedian([this.#baseMs, ...peers]);
+    const peers = [...this.#samples.values()].filter(({ hasTime }) => hasTime);
+    const baseMs = this.#median(lowerMedian, this.#baseMs, peers, ({ lowMs, highMs }) => (lowMs + highMs) / 2);
+    return this.#clock.monotonicMs() + baseMs;
   }
 
   /** Unix time minus cluster time. Exactly 0 unless wall clocks were set or the cluster time missed an interval. */

@@ -25,18 +25,20 @@ export const resourcesSchema = z.object({
   memoryBytes: z.number().min(1),
   /** The number of nodes that share the limits equally. */
   nodes: z.int().min(1),
+  /** The number of workers that share the memory equally. Each has its own descriptors. Omitted if it is 1. */
+  workers: z.int().min(1).optional(),
 });
 export type Resources = z.infer<typeof resourcesSchema>;
 
 export class Budget {
   readonly resources: Resources;
-  /** This node's part of the memory. */
+  /** This node's or worker's part of the memory, in whole KiB so that its shares are whole bytes. */
   readonly memoryBytes: number;
   readonly #files: number;
 
   constructor(resources: Resources) {
     this.resources = resources;
-    this.memoryBytes = resources.memoryBytes / resources.nodes;
+    this.memoryBytes = 1024 * Math.floor(resources.memoryBytes / resources.nodes / (resources.workers ?? 1) / 1024);
     this.#files = resources.openFiles / resources.nodes;
   }
 

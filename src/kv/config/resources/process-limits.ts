@@ -15,13 +15,15 @@ export function containerBytes(): number {
 /**
  * @param nodes the number of nodes that run in this process
  * @param memoryBytes each node's `memory` setting, which can only lower the limit
+ * @param workers the number of processes that share the memory
  */
-export function readResources(nodes: number, memoryBytes = Number.POSITIVE_INFINITY): Resources {
+export function readResources(nodes: number, memoryBytes = Number.POSITIVE_INFINITY, workers = 1): Resources {
   const limits = existsSync('/proc/self/limits') ? readFileSync('/proc/self/limits', 'utf8') : '';
   return {
     openFiles: Number(/^Max open files +(\d+)/m.exec(limits)?.[1] ?? OPEN_FILES_DEFAULT),
     memoryBytes: Math.min(totalmem(), containerBytes(), nodes * memoryBytes),
     nodes,
+    ...(workers > 1 && { workers }),
   };
 }
 

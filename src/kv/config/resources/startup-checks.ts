@@ -1,6 +1,7 @@
 /** Stops a node at startup, with the limit to raise, if its replicas cannot fit. */
 import type { NodeConfig } from '../config.ts';
 import { replicasOf } from '../config-schema.ts';
+import { initialShardsOf } from '../workers.ts';
 import { type Budget, ENGINE_FILES } from './budget.ts';
 import { countOpenFiles } from './process-limits.ts';
 
@@ -9,8 +10,11 @@ const RECOVERY_FILES = 16;
 
 /** @throws unless a node without a cluster can host its share of a new one, or at least one shard of an existing one */
 export function checkNewNodeFits({ id, bootstrap }: NodeConfig, budget: Budget): void {
+  const { workers = 1 } = budget.resources;
   const shards =
-    bootstrap === null ? 1 : (bootstrap.shards * replicasOf(bootstrap)) / Object.keys(bootstrap.nodes).length;
+    bootstrap === null
+      ? 1
+      : (initialShardsOf(bootstrap, workers) * replicasOf(bootstrap)) / (Object.keys(bootstrap.nodes).length * workers);
   const withController = Math.ceil(shards) + 1;
   const shortage = budget.shortage(withController);
   if (shortage === null) return;

@@ -1,4 +1,5 @@
 /** The table of nodes, and the details of the selected one. */
+import { workersText } from '../../api/telemetry/cluster-status.ts';
 import type { NodeView } from '../../client/index.ts';
 import type { Params } from '../lib/route.ts';
 import { useCluster, useSession } from '../lib/session.ts';
@@ -11,6 +12,7 @@ import { DiskUse, useStats } from './disk-use.tsx';
 import { NodeResources } from './node-resources.tsx';
 import type { Shard } from './replica.tsx';
 import { ShardTable } from './shards-page.tsx';
+import { WorkerTable } from './worker-table.tsx';
 
 const MAX_SHORT_ROWS = 7;
 
@@ -39,6 +41,10 @@ export function NodesPage({ params }: { params: Params }) {
           columns={[
             { title: 'Node', cell: ({ id }) => <NodeLink id={id} /> },
             { title: 'State', cell: ({ state }) => <Badge state={state} /> },
+            nodes.some(({ workers = [] }) => workers.length > 1) && {
+              title: 'Workers',
+              cell: ({ workers = [] }) => workersText(workers),
+            },
             { title: 'Address', cell: ({ http }) => <code>{http}</code> },
             { title: 'Disk', cell: ({ id }) => <DiskUse node={id} stats={stats.data} /> },
             numeric('Replicas', ({ id }) => shardsOn(id, shards).length),
@@ -79,6 +85,7 @@ function NodeDetail({ node, isChosen }: { node: NodeView; isChosen: boolean }) {
   return (
     <Card title={`Node ${node.id}`} reveal={isChosen} actions={<Badge state={node.state} />}>
       <Facts facts={facts} />
+      <WorkerTable node={node} />
       {hosted.length === 0 ? <Empty icon="shards" title="No replicas on this node" /> : <ShardTable shards={hosted} />}
     </Card>
   );

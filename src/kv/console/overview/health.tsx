@@ -40,6 +40,13 @@ export function Health() {
             {sentence(message)}
           </Notice>
         ))}
+      {findings
+        .filter(({ code }) => code === 'idle_workers')
+        .map(({ message }) => (
+          <Notice key={message} tone="info">
+            {sentence(message)}
+          </Notice>
+        ))}
       <SnapshotTransfers />
       {cluster.upgrade && (
         <Notice tone="info">

@@ -151,7 +151,10 @@ export class Leases {
    */
   async expire(lease: string, revision: number, calls: StoreCalls): Promise<boolean> {
     const compare: Compare[] = [{ key: leaseKey(lease), revision }];
-    const outcome = await calls.transact({ compare, success: endingOps(lease) }, { noForward: true });
+    const outcome = await calls.transact(
+      { compare, success: endingOps(lease) },
+      { noForward: true, staysInWorker: true },
+    );
     const hasEnded = outcome.kind === 'transacted' && outcome.succeeded;
     if (hasEnded) this.ended.expired++;
     return hasEnded;

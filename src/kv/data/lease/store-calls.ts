@@ -94,7 +94,11 @@ export class StoreCalls {
   /** Reads from this node's replica, which may be behind. Returns null also if that gives no prompt result. */
   async peek(key: Buffer): Promise<Found | null> {
     const request = { kind: 'get', key, consistency: 'stale', maxStalenessMs: null } as const;
-    const outcome = await this.execute(request, { noForward: true, timeoutMs: this.deadline.limit(PEEK_MS) });
+    const outcome = await this.execute(request, {
+      noForward: true,
+      staysInWorker: true,
+      timeoutMs: this.deadline.limit(PEEK_MS),
+    });
     return outcome.kind === 'found' ? outcome : null;
   }
 }

@@ -3,6 +3,7 @@
  * each probe carries its value, so probing with every waiting write would saturate the links.
  */
 import type { Clock, GroupId, NodeId } from '../../../raft/index.ts';
+import { inSameNode } from '../../../raft/transport/worker-id.ts';
 import type { LeaderCache } from '../../cluster/map/leader-cache.ts';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.ts';
 
@@ -52,6 +53,13 @@ export class LeaderSearch {
   remoteLeader(shard: GroupId): NodeId | null {
     const leader = this.#options.leaders.leaderOf(shard);
     return leader === this.#options.self ? null : leader;
+  }
+
+  /** True if another worker of this node may lead the shard. A client cannot choose the worker, so it is not redirected. */
+  mayBeLedBySibling(shard: GroupId): boolean {
+    const { self, maps } = this.#options;
+    const leader = this.remoteLeader(shard);
+    return (leader === null ? maps.replicasOf(shard) : [leader]).some((id) => id !== self && inSameNode(id, self));
   }
 
   /** Returns the node to forward a write to, or null if the write should wait. */

@@ -158,6 +158,10 @@ export class Router {
     else this.#attemptRead(operation, operation.request as GetRequest);
   }
 
+  #mayForward({ context, shard }: Operation): boolean {
+    return !context.noForward || (!context.staysInWorker && this.#search.mayBeLedBySibling(shard));
+  }
+
   /** Returns true if the operation needs a lost shard. It then fails, or is attempted again if the shard is back. */
   #failIfLost(operation: Operation): boolean {
     const { outages, maps, leaders, isFull } = this.#options;
@@ -210,7 +214,7 @@ export class Router {
     // A leader of release 0.7.0 would propose a forwarded batch without checking its writes. They then go singly.
     const tooNew = operation.request.kind === 'batch' ? maps.requireLevel(LEVEL_6, 'a batch') : null;
     if (tooNew !== null) return operation.reject(maps.epoch, tooNew);
-    if (operation.context.noForward) return this.#redirectOrWait(operation);
+    if (!this.#mayForward(operation)) return this.#redirectOrWait(operation);
     const to = this.#search.target(shard, operation.attempt);
     if (to === null) return this.#pending.wait(operation, { kind: 'no_leader', shard });
     const deadlineMs = clusterClock.deadlines.forPeer(to, operation.writeDeadlineMs);
@@ -238,7 +242,7 @@ export class Router {
         this.#startAttempt(operation, self, replica),
       );
     }
-    if (operation.context.noForward) return this.#redirectOrWait(operation);
+    if (!this.#mayForward(operation)) return this.#redirectOrWait(operation);
     const reason: WaitReason = maxStalenessMs === null ? { kind: 'no_leader', shard } : { kind: 'too_stale', shard };
     const others = maps.replicasOf(shard).filter((node) => node !== self);
     const leader = leaders.leaderOf(shard);

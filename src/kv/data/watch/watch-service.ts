@@ -38,7 +38,9 @@ export class WatchService {
   readonly #options: WatchServiceOptions & WatcherOptions;
   readonly #watchers = new Set<Watcher>();
   /** What counts against the limits: the watches of clients, and the requests that wait for a shared watch. */
-  readonly #places = new FairSet<Pick<Watcher, 'end'>>();
+  /** Called when the number of a client's watches has changed. */
+  onCount: ((client: string, count: number) => void) | undefined;
+  readonly #places = new FairSet<Pick<Watcher, 'end'>>((client, count) => this.onCount?.(client, count));
   /** The numbers of shards and retired shards. Most maps only move slots, and need not visit every watcher. */
   #shardCounts = '';
   #closed = false;
@@ -139,9 +141,10 @@ export class WatchService {
   }
 
   /** Returns why there is no room for another watch, or null. At the limit, the client with the most loses one. */
-  #makeRoom({ client, maxWatches }: Allowance): string | null {
+  #makeRoom({ client, maxWatches, siblingWatches = 0 }: Allowance): string | null {
     const { maxWatchers, maxStreams } = this.#options;
-    if (this.#places.countOf(client) >= maxWatches) return `the token's role allows ${maxWatches} watches per node`;
+    if (this.#places.countOf(client) + siblingWatches >= maxWatches)
+      return `the token's role allows ${maxWatches} watches per node`;
     if (this.#places.size < Math.min(maxWatchers, maxStreams())) return null;
     const victim = this.#places.victimFor(client);
     victim?.end(DISPLACED);

@@ -29,6 +29,8 @@ const KEY_OVERHEAD_BYTES = 64;
 const diskUse = z.object({
   /** What can be written before the disk is nearly full. */
   spareBytes: z.number(),
+  /** What was deducted from it for the cleanup. Release 0.7.0 omits it. */
+  cleanupBytes: z.number().optional(),
   /** `copyBytes` estimates the size of a new copy, which has no garbage. */
   replicas: z.array(z.object({ group: z.int(), bytes: z.number(), copyBytes: z.number() })),
 });
@@ -55,6 +57,7 @@ export class DiskUse {
       const space = diskSpace();
       return {
         spareBytes: Math.min(limitBytes, spareBytes(space) - cleanupBytes),
+        cleanupBytes,
         replicas,
       };
     });

@@ -1,6 +1,7 @@
 /** Describes a recovery to the operator. */
 
 import { crc32c } from 'node:zlib';
+import { namesOfWorkers } from '../../../raft/transport/worker-id.ts';
 import { groupLabel, intersectSlots } from '../../../shardctrl/index.ts';
 import type { RecoveryView } from '../../api/index.ts';
 import type { ClusterClock } from '../../cluster/time/cluster-clock.ts';
@@ -36,7 +37,7 @@ export function recoveryView(
   return {
     state,
     confirm: state === 'preview' ? confirmationCode(survey) : null,
-    lost: survey.lost,
+    lost: namesOfWorkers(survey.lost, [...survey.lost, ...survey.reports.map(({ node }) => node.id)]),
     survivors: survey.reports.map(({ node }) => node.id),
     groups: [
       groupView(survey.controller, null, clock),

@@ -1,5 +1,6 @@
 /** Collects the reports of all surviving nodes, and decides from which replica each group continues. */
 import { type GroupId, generationOf, type Member, type NodeId } from '../../../raft/index.ts';
+import { namesOfWorkers, namesWorker } from '../../../raft/transport/worker-id.ts';
 import {
   CONTROLLER_GROUP,
   compareNodeIds,
@@ -32,6 +33,7 @@ export interface Survey {
 }
 
 /**
+ * @param declared the names of the lost nodes or workers
  * @param fetch resolves to null if the node does not respond
  * @throws Obstacle unless exactly the lost nodes are unreachable and every group with a majority has a leader
  */
@@ -40,6 +42,7 @@ export async function takeSurvey(
   declared: readonly NodeId[],
   fetch: (node: NodeId) => Promise<NodeReport | null>,
 ): Promise<Survey> {
+  const isDeclared = (id: NodeId): boolean => declared.some((name) => namesWorker(name, id));
   const responses = new Map<NodeId, NodeReport | null>();
   let reports: NodeReport[] = [];
   // Each report can name nodes that the earlier ones did not know.
@@ -47,14 +50,16 @@ export async function takeSurvey(
     await Promise.all(next.map(async (node) => responses.set(node, await fetch(node))));
     reports = [...responses.keys()].sort(compareNodeIds).flatMap((node) => responses.get(node) ?? []);
     if (reports.length === 0) throw new Obstacle('unavailable', `${self} cannot report its replicas`);
-    next = membersOf(reports).filter((node) => !responses.has(node) && !declared.includes(node));
+    next = membersOf(reports).filter((node) => !responses.has(node) && !isDeclared(node));
   }
   const { retired, clusterId } = newestOf(reports);
   const map = newestMapOf(reports);
   // The CLI chooses its hint by this code: a node without data does not know the cluster's feature level.
   if (clusterId === null) throw new Obstacle('upgrade_required', `${self} has no data`, { isFinal: true });
   const earlier = (map?.nodes ?? []).filter(isDeclaredLost).map(({ id }) => id);
-  const lost = [...new Set([...declared, ...earlier])].sort(compareNodeIds);
+  const members = membersOf(reports);
+  const unknown = declared.filter((name) => !members.some((id) => namesWorker(name, id)));
+  const lost = [...new Set([...members.filter(isDeclared), ...unknown, ...earlier])].sort(compareNodeIds);
   checkNodes(reports, lost);
   const groups = new Set([
     ...(map?.shards ?? []).map(({ id }) => id),
@@ -109,9 +114,9 @@ function checkNodes(reports: readonly NodeReport[], lost: readonly NodeId[]): vo
   }
   const silent = members.filter((id) => !lost.includes(id) && !reports.some(({ node }) => node.id === id));
   if (silent.length === 0) return;
-  const unreachable = [...lost, ...silent].sort(compareNodeIds).join(',');
+  const unreachable = namesOfWorkers([...lost, ...silent].sort(compareNodeIds), members).join(',');
   const advice = `start every node that still has its data; if none has, use --lost ${unreachable}`;
-  throw new Obstacle('conflict', `cannot reach ${silent.join(', ')}: ${advice}`);
+  throw new Obstacle('conflict', `cannot reach ${namesOfWorkers(silent, members).join(', ')}: ${advice}`);
 }
 
 /** Raft's order of logs, the most up to date first. Terms are comparable only within a generation. */

@@ -134,6 +134,7 @@ async function configure(ids: readonly string[], directory: string, settings: Se
     const flags: Record<string, string | undefined> = {
       id,
       data_dir: join(directory, id),
+      workers: '1',
       'listen.peer': addresses[i],
       'listen.http': addresses[ids.length + i],
       'listen.redis': addresses[2 * ids.length + i],

@@ -5,6 +5,7 @@ import { ok } from '../../api/result.ts';
 import { accessHandlers } from './access-handlers.ts';
 import type { AdminContext } from './admin-context.ts';
 import { backupHandlers } from './backup-handlers.ts';
+import { respondByNode } from './by-node.ts';
 import { compactionHandlers } from './compaction-handlers.ts';
 import { leaseHandlers } from './lease-handlers.ts';
 import { gateByLevel } from './level-gate.ts';
@@ -45,5 +46,8 @@ export function createAdminService(context: AdminContext): AdminService {
     cancelVerification: ({ id }, timeoutMs) => verifier.cancel(id, timeoutMs),
     readiness: () => readiness(context),
   };
-  return [gateByLevel(context), guardOpenNode(context), limitMonitoring(context.clock)].reduce(withMiddleware, service);
+  return [respondByNode, gateByLevel(context), guardOpenNode(context), limitMonitoring(context.clock)].reduce(
+    withMiddleware,
+    service,
+  );
 }

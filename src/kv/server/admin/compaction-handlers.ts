@@ -1,5 +1,6 @@
 /** Handlers that start and cancel compactions on the nodes and collect their progress. */
 import type { GroupId, NodeId } from '../../../raft/index.ts';
+import { inSameNode } from '../../../raft/transport/worker-id.ts';
 import { shardName } from '../../../shardctrl/index.ts';
 import type { CompactionView, compactionRoutes } from '../../api/admin/compaction.ts';
 import type { Handlers } from '../../api/admin/route.ts';
@@ -30,8 +31,9 @@ export function compactionHandlers(context: AdminContext): Handlers<typeof compa
       if (start === undefined) return fail('not_found', `there is no shard ${shard}`);
       const nodes = start === 'all' ? allNodes() : maps.membersOf(start);
       if (node === undefined) return ask(nodes, { start }, timeoutMs);
-      if (!nodes.includes(node)) return fail('not_found', `there is no node ${node} in ${shard ?? 'the cluster'}`);
-      return ask([node], { start }, timeoutMs);
+      const workers = nodes.filter((id) => inSameNode(id, node));
+      if (workers.length === 0) return fail('not_found', `there is no node ${node} in ${shard ?? 'the cluster'}`);
+      return ask(workers, { start }, timeoutMs);
     },
     compaction: (_, timeoutMs) => ask(allNodes(), { start: null }, timeoutMs),
     cancelCompaction: (_, timeoutMs) => ask(allNodes(), { start: null, cancel: true }, timeoutMs),

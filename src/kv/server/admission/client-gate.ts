@@ -7,6 +7,7 @@ import { type Client, Clients } from './clients.ts';
 import { ConnectionDrain } from './connection-drain.ts';
 import { ConnectionLimit, type ConnectionProtocol, type RequestKind } from './connection-limit.ts';
 import { PauseGuard } from './pause-guard.ts';
+import type { SiblingUsage } from './sibling-usage.ts';
 import { controlHandshakes } from './tls-handshakes.ts';
 
 /** Charged for a TLS handshake, whose time is spent in native code. */
@@ -29,10 +30,11 @@ export class ClientGate {
    * @param inflightBytes the memory that requests on keys may hold together
    * @param isSecure true with TLS or tokens. Connections then have `ANONYMOUS_LIMITS` until they are admitted.
    * @param maxMessageAgeMs see `PauseGuard`
+   * @param siblings only in a node with several workers
    */
-  constructor(inflightBytes: number, isSecure: boolean, maxMessageAgeMs = () => 0) {
+  constructor(inflightBytes: number, isSecure: boolean, maxMessageAgeMs = () => 0, siblings?: SiblingUsage) {
     this.pauses = new PauseGuard(maxMessageAgeMs);
-    this.clients = new Clients(inflightBytes);
+    this.clients = new Clients(inflightBytes, siblings);
     this.#anonymous = isSecure ? new AnonymousConnections() : null;
   }
 

@@ -2,6 +2,7 @@
 import { ANONYMOUS, type Limits, type Principal } from '../../api/auth/access.ts';
 import { type Allowance, OVERLOADS, type Reservation } from '../../api/limits/allowance.ts';
 import { BytePool, Claim, Share } from './byte-pool.ts';
+import type { LimitedUsage, SiblingUsage } from './sibling-usage.ts';
 import { ClientTurnBudget, TurnScheduler } from './turn-scheduler.ts';
 
 const MIB = 1_048_576;
@@ -25,6 +26,7 @@ export class Client extends Share {
   readonly workCategories = new Set<string>();
   /** The open connections whose latest request was this client's. */
   connections = 0;
+  readonly #siblings: SiblingUsage | undefined;
   #limits = NO_LIMITS;
   /**
    * The state of the rate limit (the generic cell rate algorithm, ITU-T I.371). Each request moves this time forward by
@@ -32,8 +34,9 @@ export class Client extends Share {
    */
   #paidAtMs = 0;
 
-  constructor(name: string, pool: BytePool, work: BytePool, turns: ClientTurnBudget) {
+  constructor(name: string, pool: BytePool, work: BytePool, turns: ClientTurnBudget, siblings?: SiblingUsage) {
     super(pool, turns);
+    this.#siblings = siblings;
     this.work = new Share(work, turns, this.overload);
     this.name = name;
   }
@@ -54,9 +57,12 @@ export class Client extends Share {
 
   set limits(limits: Limits) {
     if (limits === this.#limits) return;
-    if (limits.requests_per_second !== this.#limits.requests_per_second) this.#paidAtMs = 0;
+    // A client that is new here keeps what it owes for its requests to other workers.
+    if (this.#limits !== NO_LIMITS && limits.requests_per_second !== this.#limits.requests_per_second)
+      this.#paidAtMs = 0;
     this.#limits = limits;
-    this.limitBytes = limits.inflight_bytes ?? Number.POSITIVE_INFINITY;
+    // The memory is divided among the workers, and so is a role's part of it.
+    this.limitBytes = (limits.inflight_bytes ?? Number.POSITIVE_INFINITY) / (this.#siblings?.workers ?? 1);
   }
 
   get isIdle(): boolean {
@@ -78,7 +84,18 @@ export class Client extends Share {
   /** Counts further operations of a request that has been admitted. Later requests pay for them. */
   count(operations: number): void {
     const rate = this.#limits.requests_per_second;
-    if (rate !== undefined) this.#paidAtMs = Math.max(this.#paidAtMs, performance.now()) + (operations * 1_000) / rate;
+    if (rate === undefined) return;
+    const costMs = (operations * 1_000) / rate;
+    this.charge(costMs);
+    this.#siblings?.addCost(this.name, costMs);
+  }
+
+  charge(costMs: number): void {
+    this.#paidAtMs = Math.max(this.#paidAtMs, performance.now()) + costMs;
+  }
+
+  get siblingWatches(): number {
+    return this.#siblings?.watches.get(this.name) ?? 0;
   }
 }
 
@@ -93,6 +110,10 @@ export class RequestClaim extends Claim implements Allowance {
 
   get maxWatches(): number {
     return this.share.limits.watches ?? Number.POSITIVE_INFINITY;
+  }
+
+  get siblingWatches(): number {
+    return this.share.siblingWatches;
   }
 
   get shortages(): number {
@@ -122,11 +143,13 @@ export class Clients {
   /** Counts the requests that a role's rate limit has rejected. */
   rateLimited = 0;
   readonly #work: BytePool;
+  readonly #siblings: SiblingUsage | undefined;
   readonly #byName = new Map<string, Client>();
   #sweptMs = 0;
 
   /** @param limitBytes the size of the data pool. The other two pools together add a third of that. */
-  constructor(limitBytes: number) {
+  constructor(limitBytes: number, siblings?: SiblingUsage) {
+    this.#siblings = siblings;
     this.#work = new BytePool(MAX_WORK, { minQueueBytes: 3 * MAX_WORK, rejection: OVERLOADS.work, paceMs: WORK_MS });
     this.pools = {
       data: new BytePool(limitBytes, { minQueueBytes: Math.min(limitBytes, 48 * MIB), backOffMs: BACK_OFF_MS }),
@@ -151,6 +174,17 @@ export class Clients {
     return client;
   }
 
+  /** Counts what the node's other workers have reported. */
+  addUsage({ costsMs, watches }: LimitedUsage): void {
+    for (const [name, costMs] of costsMs) this.#get(name, this.pools.data).charge(costMs);
+    this.#siblings!.watches = watches;
+  }
+
+  /** Reports the number of a client's watches to the node's other workers, if its roles limit it. */
+  noteWatches(name: string, count: number): void {
+    this.#siblings!.setWatches(name, this.#byName.get(name)?.limits.watches === undefined ? 0 : count);
+  }
+
   #get(name: string, pool: BytePool): Client {
     let client = this.#byName.get(name);
     if (client === undefined) {
@@ -161,6 +195,7 @@ export class Clients {
         pool,
         this.#work,
         pool === this.pools.anonymous ? scheduler.anonymous : new ClientTurnBudget(scheduler),
+        this.#siblings,
       );
       this.#byName.set(name, client);
     }

@@ -60,11 +60,12 @@ export class ConnectionDrain {
   /**
    * Begins or ends closing, according to the node's state. Call it several times a second.
    * @param delayMs how long a load balancer may take to notice that the node is unready
+   * @param isBypassed true if this is a worker whose siblings already get all new connections
    */
-  update(node: DrainedNode, delayMs: number): void {
+  update(node: DrainedNode, delayMs: number, isBypassed = false): void {
     const { reason } = node;
     const nowMs = performance.now();
-    const isBalanced = nowMs - this.#checkedMs < MAX_CHECK_INTERVAL_MS;
+    const isBalanced = isBypassed || nowMs - this.#checkedMs < MAX_CHECK_INTERVAL_MS;
     // Without a load balancer, the clients of an isolated node would only reconnect to it.
     if (reason === null || (reason === 'isolated' && !isBalanced && !node.isStopping)) {
       this.#unreadyMs = null;
@@ -75,7 +76,7 @@ export class ConnectionDrain {
       // balancer may send it the next connection.
       const waits = isBalanced && (reason === 'drained' || reason === 'stopping');
       if (!waits) this.beginClosing();
-      else if (nowMs - this.#unreadyMs >= delayMs) this.beginClosing(SWEEP_MS.patient);
+      else if (isBypassed || nowMs - this.#unreadyMs >= delayMs) this.beginClosing(SWEEP_MS.patient);
       else if (!node.isStopping) this.endClosing();
     }
     // An overloaded node can look isolated for a moment, and its load balancer has then had no time to react.

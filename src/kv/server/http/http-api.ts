@@ -15,6 +15,7 @@ import { type ClientGate, TOO_MANY_REQUESTS } from '../admission/client-gate.ts'
 import { ABANDONED, isAbandoned } from '../admission/pause-guard.ts';
 import type { ApiCertificate } from '../admission/tls-handshakes.ts';
 import { auditRejections } from './admin/audit-rejection.ts';
+import type { ReadinessSource } from './admin/endpoints.ts';
 import { createExpressApp } from './admin/express-app.ts';
 import { resourceOf } from './data/dispatch.ts';
 import { DataListener } from './data/listener.ts';
@@ -46,6 +47,9 @@ export interface HttpApiOptions {
   readonly log: RequestLog;
   readonly metrics: ApiMetrics;
   readonly tracer?: Tracer | undefined;
+  /** In a node with several workers: the number of this one, and the readiness of all. */
+  readonly worker?: number;
+  readonly readiness?: ReadinessSource;
   /** Serves `/metrics`. If omitted, that path returns 404. */
   readonly prometheus?: (req: IncomingMessage, res: ServerResponse) => void;
 }
@@ -96,7 +100,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const cors = config.cors && new CorsPolicy(config.cors.origins);
   const guard = new BrowserGuard(cors, config.hosts, certificate !== undefined);
   const { clients, drain } = gate;
-  const responder = new Responder(options.log, options.metrics, cors, () => kv.clusterId(), drain);
+  const responder = new Responder(options.log, options.metrics, cors, () => kv.clusterId(), drain, options.worker);
   responder.onRejection = auditRejections(options.auth);
   const listener = new DataListener(kv, responder, config);
   const app = createExpressApp({ ...options, responder });

@@ -1,5 +1,6 @@
 /** The metrics of membership, upgrades and resharding plans. */
 import type { NodeId } from '../../../raft/index.ts';
+import { inSameNode, nodeOfWorker } from '../../../raft/transport/worker-id.ts';
 import {
   CONTROLLER_GROUP,
   isRecovering,
@@ -17,7 +18,7 @@ import { RESOURCES } from '../../cluster/peers/delay-meter.ts';
 import { backupCorruptionOf, lastBackupOf, lastPointOf } from '../../maintenance/backup/last-backup.ts';
 import { verificationStatusOf } from '../../maintenance/verify/schedule.ts';
 import { progressOf } from '../monitor/controller-observer.ts';
-import { gauge, histogram, type Metric, type Reading, type Series } from './metric.ts';
+import { gauge, histogram, type Metric, perNode, type Reading, type Series, WORKER_UP } from './metric.ts';
 import type { MetricSources } from './sources.ts';
 
 const PLAN_STATES: readonly PlanState['status'][] = ['running', 'paused', 'done', 'failed', 'cancelled'];
@@ -26,14 +27,19 @@ export const clusterMetrics = (
   self: NodeId,
   { admin, clusterClock, health, host, maps, monitor, outages, stopGuard }: MetricSources,
 ): Metric[] => [
+  gauge(WORKER_UP, '1 if the worker has responded to this scrape', () => 1),
   gauge('quorate_ready', '1 if the node passes its readiness checks', () => Number(admin.readiness().ready)),
-  gauge('quorate_finding', '1 if this node sees the finding in the cluster', () => {
-    const found = admin.assessment()?.findings.map(({ code }) => code);
-    return found ? FINDING_CODES.map((code): Series => [{ code }, Number(found.includes(code))]) : null;
-  }),
-  gauge('quorate_tolerated_failures', 'Nodes, hosts or zones that can fail with every group keeping a majority', () =>
-    Object.entries(admin.assessment()?.tolerates ?? {}).flatMap(([domain, count]): Series[] =>
-      count === null ? [] : [[{ domain }, count]],
+  perNode(
+    gauge('quorate_finding', '1 if this node sees the finding in the cluster', () => {
+      const found = admin.assessment()?.findings.map(({ code }) => code);
+      return found ? FINDING_CODES.map((code): Series => [{ code }, Number(found.includes(code))]) : null;
+    }),
+  ),
+  perNode(
+    gauge('quorate_tolerated_failures', 'Nodes, hosts or zones that can fail with every group keeping a majority', () =>
+      Object.entries(admin.assessment()?.tolerates ?? {}).flatMap(([domain, count]): Series[] =>
+        count === null ? [] : [[{ domain }, count]],
+      ),
     ),
   ),
   gauge(
@@ -48,23 +54,31 @@ export const clusterMetrics = (
   gauge('quorate_resource_delay_seconds', 'How long the node has recently had to wait for this resource', () =>
     RESOURCES.map((resource): Series => [{ resource }, (health.slowness.report.typicalMs[resource] ?? 0) / 1_000]),
   ),
-  gauge('quorate_peer_up', "1 if the peer's last heartbeat is less than 3 s old", () =>
-    monitor.health.peers().map(({ peer, up }): Series => [{ peer }, Number(up)]),
+  perNode(
+    gauge('quorate_peer_up', "1 if the peer's last heartbeat is less than 3 s old", () =>
+      [...Map.groupBy(monitor.health.peers(), ({ peer }) => nodeOfWorker(peer))]
+        .filter(([peer]) => !inSameNode(peer, self))
+        .map(([peer, workers]): Series => [{ peer }, Number(workers.some(({ up }) => up))]),
+    ),
   ),
   gauge('quorate_shard_outage_seconds', 'How long a lost shard has been without a leader', () => {
     const lost = new Set(outages.lost);
     const secondsOf = (shard: number): number => (lost.has(shard) ? outages.durationMs(shard) / 1_000 : 0);
     return (maps.map?.shards ?? []).map(({ id }): Series => [{ group: shardName(id) }, secondsOf(id)]);
   }),
-  gauge(
-    'quorate_clock_offset_seconds',
-    "How far this node's clock is ahead of the cluster's time",
-    () => clusterClock.wallErrorMs()! / 1_000,
+  perNode(
+    gauge(
+      'quorate_clock_offset_seconds',
+      "How far this node's clock is ahead of the cluster's time",
+      () => clusterClock.wallErrorMs()! / 1_000,
+    ),
   ),
-  gauge(
-    'quorate_cluster_timestamp_seconds',
-    "Unix time according to most nodes' clocks",
-    () => clusterClock.unixMs() / 1_000,
+  perNode(
+    gauge(
+      'quorate_cluster_timestamp_seconds',
+      "Unix time according to most nodes' clocks",
+      () => clusterClock.unixMs() / 1_000,
+    ),
   ),
   gauge('quorate_map_epoch', 'Epoch of the newest known shard map', () => maps.epoch),
   gauge('quorate_replica_rebuilds', 'Lost or corrupt replicas of this node that are being rebuilt', () =>

@@ -4,7 +4,7 @@
  */
 import type { DurationHistogram } from '../../../raft/index.ts';
 
-/** The label `node` is added to every series. */
+/** The label `node` is added to every series, and `worker` if the node has several. */
 export type Series<Value = number> = readonly [labels: Readonly<Record<string, string>>, value: Value];
 
 /** One value without labels, a list of series, or null for none. */
@@ -14,6 +14,8 @@ interface Declaration<Type, Value> {
   readonly type: Type;
   readonly name: string;
   readonly help: string;
+  /** See `perNode`. */
+  readonly isPerNode?: true;
   readonly read: () => Reading<Value> | Promise<Reading<Value>>;
 }
 
@@ -22,6 +24,9 @@ export type Metric = Declaration<'gauge' | 'counter', number> | Declaration<'his
 type Read<Value> = Declaration<unknown, Value>['read'];
 
 export const gauge = (name: string, help: string, read: Read<number>): Metric => ({ type: 'gauge', name, help, read });
+
+/** Marks a metric that is the same in all workers of a node. It is reported once, without the label `worker`. */
+export const perNode = (metric: Metric): Metric => ({ ...metric, isPerNode: true });
 
 /** Report every series from zero, or `rate()` misses its first increase. */
 export function counter(name: `${string}_total`, help: string, read: Read<number>): Metric {
@@ -35,3 +40,6 @@ export function histogram(name: `${string}_seconds`, help: string, read: Read<Du
 /** Returns one series per property, with its name as the value of `label`. */
 export const byLabel = (label: string, values: Readonly<Record<string, number>>): Series[] =>
   Object.entries(values).map(([name, value]) => [{ [label]: name }, value]);
+
+/** A worker reports 1. The worker that serves the scrape adds 0 for each that has not responded. */
+export const WORKER_UP = 'quorate_worker_up';

@@ -1,5 +1,6 @@
 /** The metrics of leadership and replication. */
 import type { Replica, ReplicaId, SnapshotProgress } from '../../../raft/index.ts';
+import { nodeOfWorker } from '../../../raft/transport/worker-id.ts';
 import { groupLabel } from '../../../shardctrl/index.ts';
 import { byLabel, counter, gauge, histogram, type Metric, type Series } from './metric.ts';
 import { activeReplicas, type MetricSources, perReplica } from './sources.ts';
@@ -61,9 +62,11 @@ function perFollower(node: MetricSources, read: (leader: Replica, follower: { id
   return activeReplicas(node).flatMap((replica): Series[] => {
     if (!replica.isLeader) return [];
     const { progress, lastIndex } = replica.status();
-    const followers = new Map(progress.map(({ id, match }) => [replica.nodeOf(id), { id, lag: lastIndex - match }]));
-    followers.delete(replica.nodeOf(replica.id));
-    return [...followers].map(([peer = '', each]) => [{ group: groupLabel(replica.group), peer }, read(replica, each)]);
+    // While a replica moves to another worker of its node, the newer one counts.
+    const peerOf = (id: ReplicaId): string => nodeOfWorker(replica.nodeOf(id) ?? '');
+    const followers = new Map(progress.map(({ id, match }) => [peerOf(id), { id, lag: lastIndex - match }]));
+    followers.delete(peerOf(replica.id));
+    return [...followers].map(([peer, each]) => [{ group: groupLabel(replica.group), peer }, read(replica, each)]);
   });
 }
 

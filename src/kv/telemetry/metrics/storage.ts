@@ -3,7 +3,7 @@ import type { LogStorage } from '../../../raft/index.ts';
 import { SlotState } from '../../../shardctrl/index.ts';
 import { kvMachineOf, shardReplicas } from '../../cluster/replica/state-access.ts';
 import { stateBytesOf } from '../../maintenance/compaction/compactor.ts';
-import { counter, gauge, histogram, type Metric } from './metric.ts';
+import { counter, gauge, histogram, type Metric, perNode } from './metric.ts';
 import { type MetricSources, perReplica, perShard } from './sources.ts';
 
 export const storageMetrics = (node: MetricSources, log: LogStorage): Metric[] => [
@@ -37,11 +37,15 @@ export const storageMetrics = (node: MetricSources, log: LogStorage): Metric[] =
   counter('quorate_log_records_total', 'Records written to the write-ahead log', () => log.stats().records),
   counter('quorate_log_syncs_total', 'Syncs of the write-ahead log', () => log.stats().syncs),
   histogram('quorate_log_fsync_duration_seconds', 'Time of one fsync of the log', () => log.syncDurations ?? null),
-  gauge(
-    'quorate_disk_size_bytes',
-    'Size of the file system of the log or the state, whichever is closer to the write limit',
-    () => node.monitor.disk().total_bytes,
+  perNode(
+    gauge(
+      'quorate_disk_size_bytes',
+      'Size of the file system of the log or the state, whichever is closer to the write limit',
+      () => node.monitor.disk().total_bytes,
+    ),
   ),
-  gauge('quorate_disk_free_bytes', 'Available space on that file system', () => node.monitor.disk().free_bytes),
+  perNode(
+    gauge('quorate_disk_free_bytes', 'Available space on that file system', () => node.monitor.disk().free_bytes),
+  ),
   gauge('quorate_disk_low', '1 if the node has too little space for new data', () => Number(node.monitor.disk().low)),
 ];

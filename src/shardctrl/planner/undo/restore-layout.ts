@@ -4,7 +4,7 @@ import type { GroupId, NodeId } from '../../../raft/index.ts';
 import { MAX_SHARDS, WEIGHT_DEFAULT } from '../../model/limits.ts';
 import { groupMoves, type SlotMove } from '../../model/plan.ts';
 import type { SavedLayout, SavedShard } from '../../model/saved-layout.ts';
-import { activeNodes, type ShardMap, type ShardWeight, shardName } from '../../model/shard-map.ts';
+import { activeNodes, countNodes, type ShardMap, type ShardWeight, shardName } from '../../model/shard-map.ts';
 import { countSlots, eachSlot, SLOT_COUNT } from '../../model/slot-ranges.ts';
 import { replicasWarning, restoreReplicas, type UndoSteps } from './undo-steps.ts';
 
@@ -95,7 +95,10 @@ function sizeNewShards(
 ): Pick<UndoSteps, 'created' | 'warnings'> {
   const nodes = activeNodes(map);
   const usual = Math.max(...map.shards.map(({ replicas }) => replicas));
-  const most = Math.max(nodes.filter(({ id }) => !downNodes.includes(id)).length, Math.min(usual, nodes.length));
+  const most = Math.max(
+    countNodes(nodes.filter(({ id }) => !downNodes.includes(id))),
+    Math.min(usual, countNodes(nodes)),
+  );
   const created = new Map<number | null, GroupId[]>();
   for (const { id, replicas } of shards) {
     const size = replicas <= most ? replicas : null;

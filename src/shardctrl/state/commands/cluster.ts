@@ -1,7 +1,8 @@
 /** Commands that create the cluster, register nodes and change cluster-wide settings. */
 
 import * as z from 'zod';
-import { FIRST_LEVEL, LEVEL_2, LEVEL_5, targetLevel } from '../../model/feature-level.ts';
+import { isFirstWorker, nodeOfWorker } from '../../../raft/transport/worker-id.ts';
+import { FIRST_LEVEL, LEVEL_2, LEVEL_5, LEVEL_6, targetLevel } from '../../model/feature-level.ts';
 import { MAX_SHARDS } from '../../model/limits.ts';
 import {
   followsDefaultRebuild,
@@ -12,12 +13,14 @@ import {
   MIN_VERIFY_EVERY_MS,
 } from '../../model/settings.ts';
 import {
+  activeNodes,
   compareNodeIds,
   controllerMembers,
   type GroupMembers,
   isKeptOut,
   type NodeEntry,
   newShardEntry,
+  nodeIdsOf,
   reusableId,
   type ShardMap,
   sameNode,
@@ -91,7 +94,7 @@ function checkDuplicates(nodes: readonly NodeEntry[]): string | null {
 }
 
 function controllerOf(nodes: readonly NodeEntry[]): GroupMembers {
-  const members = controllerMembers(nodes.map((node) => node.id));
+  const members = controllerMembers(nodeIdsOf(nodes));
   return { members, joining: [], replicas: members.length, hasInitialMembers: true, pinned: false, avoids: [] };
 }
 
@@ -125,6 +128,9 @@ export const registerNode = defineCommand(
         'was lost or its name is used twice; join under a new name';
       return { kind: 'rejected', reason };
     }
+    const first = nodeOfWorker(node.id);
+    if (known === undefined && first !== node.id && !activeNodes(map).some(({ id }) => id === first))
+      return { kind: 'nothing', detail: `${first} is not in the cluster, or is being drained` };
     if (known === undefined && command.supportedLevel < targetLevel(map)) {
       return { kind: 'rejected', reason: `${node.id} does not support feature level ${targetLevel(map)}; upgrade it` };
     }
@@ -138,6 +144,7 @@ export const registerNode = defineCommand(
     if (known !== undefined && sameNode(known, node)) return { kind: 'registered', epoch: map.epoch, changed: false };
     return { kind: 'registered', epoch: state.changeMap({ kind: 'node', node }), changed: true };
   },
+  { level: ({ node }) => (isFirstWorker(node.id) ? FIRST_LEVEL : LEVEL_6) },
 );
 
 /** Omitted fields keep their value. Rebuilds and replacements already in flight continue. */

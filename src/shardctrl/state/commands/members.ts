@@ -2,8 +2,10 @@
 
 import * as z from 'zod';
 import type { GroupId, NodeId, ReplicaId } from '../../../raft/index.ts';
+import { inSameNode, isFirstWorker, nodeOfWorker } from '../../../raft/transport/worker-id.ts';
 import { checkDrain } from '../../model/drain-check.ts';
 import { FIRST_LEVEL, LEVEL_2, LEVEL_4 } from '../../model/feature-level.ts';
+import { LeaderLoad } from '../../model/leader-load.ts';
 import { MAX_REPLICAS, MIN_REPLICAS } from '../../model/limits.ts';
 import { drainCause, type MemberChange } from '../../model/member-change.ts';
 import {
@@ -17,10 +19,11 @@ import {
   isMember,
   isReplacing,
   ledBy,
-  preferredLeaderCounts,
+  nodesOf,
   reusableId,
   type ShardMap,
   type ShardMember,
+  workersOf,
 } from '../../model/shard-map.ts';
 import { drainViewOf } from '../../planner/placement.ts';
 import type { ControllerState } from '../controller-state.ts';
@@ -76,7 +79,7 @@ export const changeMembers = defineCommand(
     if (missing !== null) return { kind: 'plan_impossible', missing };
     const joining = add.map((node, i): ShardMember => ({ node, replica: index * REPLICA_ID_STRIDE + i + 1 }));
     const stay = current.members.filter((member) => !remove.includes(member.node));
-    const target = withPreferredLeader(map, stay[0] === current.members[0], [...stay, ...joining]);
+    const target = withPreferredLeader(map, current.members[0]!.node, [...stay, ...joining]);
     const epoch = joining.length === 0 ? map.epoch : state.changeMap({ kind: 'joining', group, joining });
     const replicas = command.replicas ?? current.replicas;
     state.putChange({
@@ -98,11 +101,12 @@ export const changeMembers = defineCommand(
 const membersEqual = ({ members }: GroupMembers, replicas: readonly ReplicaId[]): boolean =>
   members.length === replicas.length && members.every(({ replica }) => replicas.includes(replica));
 
-/** If the preferred leader is removed, the member with the fewest preferred leaderships replaces it. */
-function withPreferredLeader(map: ShardMap, leaderStays: boolean, members: readonly ShardMember[]): ShardMember[] {
-  if (leaderStays) return [...members];
-  const counts = preferredLeaderCounts(map);
-  const leader = [...members].sort((a, b) => (counts.get(a.node) ?? 0) - (counts.get(b.node) ?? 0))[0]!;
+/** If the preferred leader's node is removed, the member with the fewest preferred leaderships replaces it. */
+function withPreferredLeader(map: ShardMap, before: NodeId, members: readonly ShardMember[]): ShardMember[] {
+  const load = new LeaderLoad(map.shards);
+  const leader =
+    members.find(({ node }) => inSameNode(node, before)) ??
+    members.toSorted((a, b) => load.of(a.node) - load.of(b.node))[0]!;
   return [leader, ...members.filter((member) => member !== leader)];
 }
 
@@ -124,7 +128,10 @@ function checkChange(
   for (const node of remove) if (!isMember(current, node)) return `${node} is not a member of ${groupName(group)}`;
   const duplicate = [...add, ...remove].find((node, i, all) => all.indexOf(node) !== i);
   if (duplicate !== undefined) return `${duplicate} is named twice`;
-  const size = current.members.length + add.length - remove.length;
+  const after = [...nodesOf(current).filter((node) => !remove.includes(node)), ...add];
+  const doubled = after.find((id, i) => after.findIndex((other) => inSameNode(other, id)) !== i);
+  if (doubled !== undefined) return `${nodeOfWorker(doubled)} is already a member of ${groupName(group)}`;
+  const size = after.length;
   if (size > MAX_REPLICAS) return `a group can have at most ${MAX_REPLICAS} replicas, requested ${size}`;
   const minimum = group === CONTROLLER_GROUP ? 1 : MIN_REPLICAS;
   if (size < minimum) return `${groupName(group)} needs at least ${minimum} replicas and would be left with ${size}`;
@@ -207,6 +214,10 @@ function changeOf(state: ControllerState, id: number) {
   return null;
 }
 
+/** The id of a first worker stands for the whole node, and comes first. Any other id stands for one worker. */
+const workersNamed = (map: ShardMap, id: NodeId): NodeId[] =>
+  isFirstWorker(id) ? workersOf(map, id).map((worker) => worker.id) : [id];
+
 /**
  * Stops placement on the node. The member driver then moves its replicas off. `permanent` bars the id from joining
  * again, also if the node has already left. Below feature level 2, every drain is permanent.
@@ -225,7 +236,11 @@ export const drainNode = defineCommand(
       [node],
     );
     if (missing !== null) return { kind: 'plan_impossible', missing };
-    state.changeMap({ kind: 'draining', node, ...(state.level >= LEVEL_2 && !permanent && { reusable: true }) });
+    for (const id of workersNamed(map, node).filter((each) => !map.draining.includes(each))) {
+      // Barring the first worker is enough, because the others cannot join without it.
+      const isReusable = state.level >= LEVEL_2 && !(permanent && isFirstWorker(id));
+      state.changeMap({ kind: 'draining', node: id, ...(isReusable && { reusable: true }) });
+    }
     return { kind: 'ok' };
   },
   { level: ({ permanent }) => (permanent ? LEVEL_2 : FIRST_LEVEL) },
@@ -240,9 +255,13 @@ export const cancelDrain = defineCommand(
     if (map.gone.includes(node)) return { kind: 'nothing', detail: `${node} has already left the cluster` };
     if (!map.nodes.some(({ id }) => id === node)) return { kind: 'unknown_node', node };
     if (!map.draining.includes(node)) return { kind: 'ok' };
-    state.changeMap({ kind: 'drain_cancelled', node });
-    for (const change of [...state.changes.values()]) {
-      if (change.cause === drainCause(node)) abortChange(state, change, `the drain of ${node} was cancelled`);
+    if (!isFirstWorker(node) && map.draining.includes(nodeOfWorker(node)))
+      return { kind: 'nothing', detail: `${nodeOfWorker(node)} is being drained` };
+    for (const id of workersNamed(map, node).filter((each) => map.draining.includes(each))) {
+      state.changeMap({ kind: 'drain_cancelled', node: id });
+      for (const change of [...state.changes.values()]) {
+        if (change.cause === drainCause(id)) abortChange(state, change, `the drain of ${id} was cancelled`);
+      }
     }
     return { kind: 'ok' };
   },
@@ -254,6 +273,7 @@ export const removeNode = defineCommand('remove_node', { node: field.name }, (st
   const map = state.requireMap();
   const { node } = command;
   if (!map.draining.includes(node)) return { kind: 'nothing', detail: `${node} is not being drained` };
+  if (workersNamed(map, node).length > 1) return { kind: 'nothing', detail: `${node} still has other workers` };
   const host = groupsOf(map).find(([, group]) => hasReplicaOn(group, node));
   if (host !== undefined) return { kind: 'nothing', detail: `${node} still has a replica of ${groupName(host[0])}` };
   for (const change of state.changes.values()) {

@@ -45,3 +45,9 @@ it('takes descriptors from clients as replicas are added, and warns once about t
   expect(setLimit.mock.calls.flat()).toEqual([625, 128, 128]);
   expect(event.mock.calls).toEqual([['warn', expect.stringContaining('ulimit -n'), {}]]);
 });
+
+it('divides the memory among workers in whole KiB, and leaves each its own descriptors', () => {
+  const resources = { openFiles: 1_024, memoryBytes: 2 ** 31, nodes: 1 };
+  const share = new Budget({ ...resources, workers: 3 });
+  expect([share.memoryBytes, share.openReplicas]).toEqual([699_050 * 1024, new Budget(resources).openReplicas]);
+});

@@ -1,7 +1,8 @@
 /** Loads and renders the nodes for `status` and `nodes list`. */
 import type { ClusterView, QuorateClient, StatsView } from '../../../client/index.ts';
+import { booleanOption } from '../../args/options.ts';
 import type { Colors } from '../../common/output.ts';
-import { renderNodes } from '../../render/cluster.ts';
+import { renderNodes, renderWorkers } from '../../render/cluster.ts';
 import { renderNodeStats } from '../../render/node-stats.ts';
 
 /** A node waits up to 1 s for its peers. */
@@ -18,8 +19,19 @@ export async function loadNodeStatus(client: QuorateClient): Promise<NodeStatus>
   return { view, stats: await client.admin.stats({ windowSeconds: 1, timeoutMs: STATS_TIMEOUT_MS }).catch(() => null) };
 }
 
-export async function renderNodeStatus(colors: Colors, { view, stats }: NodeStatus): Promise<string> {
-  const figures =
-    stats === null ? 'CPU, memory and disk latency are unavailable' : await renderNodeStats(colors, view.nodes, stats);
-  return `${await renderNodes(colors, view.nodes, view)}\n\n${figures}`;
+export const WORKERS_OPTION = booleanOption('Also show each worker of the nodes');
+
+export async function renderNodeStatus(
+  colors: Colors,
+  { view, stats }: NodeStatus,
+  showsWorkers = false,
+): Promise<string> {
+  const parts = [
+    renderNodes(colors, view.nodes, view),
+    ...(showsWorkers ? [renderWorkers(colors, view)] : []),
+    stats === null
+      ? 'CPU, memory and disk latency are unavailable'
+      : renderNodeStats(colors, view.nodes, stats, showsWorkers),
+  ];
+  return (await Promise.all(parts)).join('\n\n');
 }

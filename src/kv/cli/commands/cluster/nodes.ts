@@ -4,7 +4,7 @@ import type { Argv } from 'yargs';
 import type { GlobalOptions } from '../../args/options.ts';
 import { print } from '../../common/output.ts';
 import { withClient } from '../with-client.ts';
-import { loadNodeStatus, renderNodeStatus } from './node-status.ts';
+import { loadNodeStatus, renderNodeStatus, WORKERS_OPTION } from './node-status.ts';
 import { nodesAddCommand } from './nodes-add.ts';
 import { nodesDrainCommand } from './nodes-drain.ts';
 import { nodesOkToStopCommand } from './nodes-ok-to-stop.ts';
@@ -15,14 +15,14 @@ const nodesListCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'list',
     'List nodes with their state, replicas, version and resource use',
-    (command) => command,
+    (command) => command.option('workers', WORKERS_OPTION),
     async (args) => {
       const status = await withClient(args, loadNodeStatus);
       const nodes = status.view.nodes.map((node) => {
         const stats = status.stats?.nodes.find(({ id }) => id === node.id);
         return { ...node, ...(stats && { stats }) };
       });
-      await print(args.output, { nodes }, (colors) => renderNodeStatus(colors, status));
+      await print(args.output, { nodes }, (colors) => renderNodeStatus(colors, status, args.workers));
     },
   );
 

@@ -16,7 +16,9 @@ function remainingWork(view: ClusterView, id: string): string | null {
       ? 'removing its old replicas'
       : 'waiting for it to start with an empty data_dir';
   }
-  if (state !== 'healthy' && state !== 'degraded') return 'waiting for it to connect';
+  const { workers = [] } = view.nodes.find((node) => node.id === id)!;
+  const isSilent = (each: { state: string }): boolean => each.state === 'suspect' || each.state === 'down';
+  if ([{ state }, ...workers].some(isSilent)) return 'waiting for it to connect';
   const count = view.rebuilds.filter(({ node }) => node === id).length;
   return count === 0 ? null : `${plural(count, 'replica')} left to rebuild`;
 }

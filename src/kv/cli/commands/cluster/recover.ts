@@ -84,7 +84,7 @@ export const recoverCommand = (yargs: Argv<GlobalOptions>) =>
     'Continue after losing a majority; can lose writes',
     (command) =>
       command
-        .option('lost', valueOption('Comma-separated nodes whose data is permanently lost'))
+        .option('lost', valueOption('Comma-separated nodes, or workers such as n2@3, whose data is permanently lost'))
         .option('dry-run', booleanOption('Only show what survives and what may be lost'))
         .option('confirm', valueOption('Code from the preview; proceeds without a prompt'))
         .example('$0 recover --lost n2,n3', 'Preview, confirm and recover'),

@@ -17,7 +17,7 @@ import { byteText, countText, durationText, hasWeights, plural } from '../../ren
 import { renderHot } from '../../render/hot.ts';
 import { numeric, renderTable } from '../../render/table.ts';
 import { withClient } from '../with-client.ts';
-import { loadNodeStatus, type NodeStatus, renderNodeStatus } from './node-status.ts';
+import { loadNodeStatus, type NodeStatus, renderNodeStatus, WORKERS_OPTION } from './node-status.ts';
 
 type Shard = ClusterView['shards'][number];
 
@@ -117,7 +117,7 @@ function backupLines(view: ClusterView): string[] {
   return point ? [...lines, `last restore point ${durationText(point.age_ms)} ago (${point.created})`] : lines;
 }
 
-async function render(colors: Colors, status: NodeStatus): Promise<string> {
+async function render(colors: Colors, status: NodeStatus, showsWorkers: boolean): Promise<string> {
   const { view } = status;
   const { controller } = view;
   const findings = abridged(view.findings);
@@ -132,6 +132,7 @@ async function render(colors: Colors, status: NodeStatus): Promise<string> {
     ...findings.flatMap(({ severity, message }) =>
       severity === 'warning' ? colors.yellow(`warning: ${message}`) : [],
     ),
+    ...findings.flatMap(({ code, message }) => (code === 'idle_workers' ? message : [])),
     ...(view.upgrade === undefined ? [] : [colors.yellow(view.upgrade.detail)]),
   ];
   return [
@@ -144,7 +145,7 @@ async function render(colors: Colors, status: NodeStatus): Promise<string> {
     '',
     await renderShards(colors, view),
     '',
-    await renderNodeStatus(colors, status),
+    await renderNodeStatus(colors, status, showsWorkers),
     ...(view.shards.length + 2 * view.nodes.length > MAX_SCREEN_ROWS ? ['', ...summary] : []),
   ].join('\n');
 }
@@ -171,6 +172,7 @@ export const statusCommand = (yargs: Argv<GlobalOptions>) =>
     (command) =>
       command
         .option('strict', booleanOption('Exit with 1 unless a node may be stopped'))
+        .option('workers', WORKERS_OPTION)
         .option('hot', booleanOption('Show the most requested slots and keys'))
         .option('sustained', booleanOption('With --hot, show the load of the last minutes instead of 10 s'))
         .option('limit', valueOption('Number of slots and keys for --hot (default: 10)'))
@@ -195,7 +197,7 @@ export const statusCommand = (yargs: Argv<GlobalOptions>) =>
       if (!Object.hasOwn(view, 'findings'))
         throw new CliError("the node's release is too old for this CLI; use the CLI of that release");
       return printAndFail(failure(view, args.strict), () =>
-        print(args.output, view, (colors) => render(colors, status)),
+        print(args.output, view, (colors) => render(colors, status, args.workers)),
       );
     },
   );

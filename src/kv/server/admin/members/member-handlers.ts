@@ -4,6 +4,7 @@
  */
 
 import type { NodeId } from '../../../../raft/index.ts';
+import { inSameNode, nodeOfWorker } from '../../../../raft/transport/worker-id.ts';
 import {
   type ControllerCommand,
   groupLabel,
@@ -11,12 +12,15 @@ import {
   isKeptOut,
   type MemberChange,
   type Membership,
+  nodeIdsOf,
   parseShardName,
+  replicaCounts,
   reusableId,
   type ShardEntry,
   type ShardMap,
   ShardUnavailable,
   shardName,
+  workersOf,
 } from '../../../../shardctrl/index.ts';
 import type { Handlers, LeaderView, MembersRequest, MembersView, memberRoutes, NodeView } from '../../../api/index.ts';
 import { type Failure, fail, nodeLeft, ok, type Result } from '../../../api/result.ts';
@@ -54,6 +58,11 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
         );
       }
       const { node, incarnation } = found;
+      if (node !== nodeOfWorker(node))
+        return fail(
+          'invalid_argument',
+          `peer: ${peer} is a worker of ${nodeOfWorker(node)}; use the node's first peer port`,
+        );
       if (isKeptOut(maps.map, node, incarnation)) {
         if (reusableId(maps.map, node)) return fail('conflict', `${node} was drained: restart it to let it join again`);
         return fail('conflict', `${node} was permanently removed from this cluster: give the new node another id`);
@@ -106,11 +115,13 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
 
     members: ({ id }, timeoutMs) => membersView(context, id, new Deadline(clock, timeoutMs)),
 
-    async changeMembers({ id, add, remove }, timeoutMs, _principal, isCancelled) {
+    async changeMembers({ id, ...request }, timeoutMs, _principal, isCancelled) {
       const deadline = new Deadline(clock, timeoutMs, isCancelled);
-      const found = await findShard(context, id, [...add, ...remove], deadline);
+      const found = await findShard(context, id, [...request.add, ...request.remove], deadline);
       if (!found.ok) return found;
-      const { shard } = found.value;
+      const { map, shard } = found.value;
+      const add = request.add.map((node) => memberOn(shard, node) ?? emptiestWorker(context, map, node));
+      const remove = request.remove.map((node) => memberOn(shard, node) ?? node);
       const membership = await fetchMembership(context, shard, deadline);
       if (!membership.ok) return membership;
       const command: ControllerCommand = {
@@ -146,12 +157,13 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
       return rejection ?? membersView(context, id, deadline);
     },
 
-    async transferLeader({ id, to }, timeoutMs, _principal, isCancelled) {
+    async transferLeader({ id, to: node }, timeoutMs, _principal, isCancelled) {
       const deadline = new Deadline(clock, timeoutMs, isCancelled);
-      const found = await findShard(context, id, [to], deadline);
+      const found = await findShard(context, id, [node], deadline);
       if (!found.ok) return found;
       const { shard } = found.value;
-      if (!nodesOf(shard.members).includes(to)) return notVoter(to, id);
+      const to = memberOn(shard, node);
+      if (to === undefined) return notVoter(node, id);
       // Set the preferred leader first, or the controller would transfer the leadership back.
       const command = { kind: 'prefer_leader', group: shard.id, node: to, pinned: true } as const;
       const rejection = await proposeChange(context, command, deadline);
@@ -159,19 +171,30 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
       const result = await transferUntilLeader(context, shard, to, deadline);
       if (result.ok || result.error.code === 'invalid_argument') return result;
       // The preference is committed, so a 503 would wrongly promise that nothing changes.
-      return fail('outcome_unknown', `${result.error.detail}; ${to} will lead ${id} as soon as it can`);
+      return fail('outcome_unknown', `${result.error.detail}; ${node} will lead ${id} as soon as it can`);
     },
   };
 }
 
 const nodesOf = (members: ShardEntry['members']): NodeId[] => members.map((member) => member.node);
 
+/** The worker of the node that is a member of the shard. */
+const memberOn = ({ members }: ShardEntry, node: NodeId): NodeId | undefined =>
+  nodesOf(members).find((id) => inSameNode(id, node));
+
+/** The worker of the node that should get a new replica. */
+function emptiestWorker({ self, liveness }: AdminContext, map: ShardMap, node: NodeId): NodeId {
+  const load = replicaCounts(map);
+  const ids = workersOf(map, node).map(({ id }) => id);
+  const usable = ids.filter((id) => !map.draining.includes(id) && (id === self || liveness.isReachable(id)));
+  return usable.sort((a, b) => load.get(a)! - load.get(b)!)[0] ?? node;
+}
+
 const notVoter = (node: NodeId, shard: string): Failure =>
   fail('invalid_argument', `to: ${node} is not a voting member of ${shard}`);
 
 function findNode(context: AdminContext, map: ShardMap | null, id: NodeId): NodeView | null {
-  const node = map?.nodes.find((entry) => entry.id === id);
-  return map === null || node === undefined ? null : nodeView(node, map, context);
+  return map?.nodes.some((entry) => entry.id === id) ? nodeView(id, map, context) : null;
 }
 
 async function waitForJoin(
@@ -199,16 +222,16 @@ async function findShard(
   name: string,
   nodes: readonly NodeId[],
   deadline: Deadline,
-): Promise<Result<{ shard: ShardEntry; change: MemberChange | undefined }>> {
+): Promise<Result<{ map: ShardMap; shard: ShardEntry; change: MemberChange | undefined }>> {
   const response = await context.controller.members(deadline.remainingMs);
   if (response === null) return controllerTimeout(context, 'no_leader');
   const { map, changes } = response;
   const group = parseShardName(name);
   const shard = map.shards.find(({ id }) => id === group);
   if (shard === undefined) return noShard(name, map);
-  const known = map.nodes.map(({ id }) => id);
+  const known = nodeIdsOf(map.nodes);
   const unknown = nodes.find((node) => !known.includes(node));
-  if (unknown === undefined) return ok({ shard, change: changes.find((change) => change.group === group) });
+  if (unknown === undefined) return ok({ map, shard, change: changes.find((change) => change.group === group) });
   return fail('not_found', `there is no node ${unknown} in the cluster; there are ${known.join(', ')}`);
 }
 

@@ -1,5 +1,5 @@
 /** Prepares an automatic split with the same checks as an operator's reshard. */
-import { mapDuringReshard, type ReshardSpec, shortageWithout } from '../../../../shardctrl/index.ts';
+import { mapDuringReshard, nodeIdsOf, type ReshardSpec, shortageWithout } from '../../../../shardctrl/index.ts';
 import { Deadline } from '../../../cluster/rpc/deadline.ts';
 import type { AdminContext } from '../admin-context.ts';
 import { draftWithinCapacity, prepareReshard } from './dry-run.ts';
@@ -22,7 +22,7 @@ export async function prepareAutoSplit(context: AdminContext, spec: ReshardSpec)
     healthy,
     capacity: { ...capacity, disks: new Map() },
   };
-  for (const { id } of map.nodes) {
+  for (const id of nodeIdsOf(map.nodes)) {
     const missing = shortageWithout(after, id);
     if (missing !== null) return `if ${id} were drained or lost, ${missing}`;
   }

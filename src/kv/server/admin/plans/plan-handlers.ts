@@ -1,6 +1,7 @@
 /** Handles the routes that start, inspect and control plans. The controller's leader executes the plans. */
 import {
   activeNodes,
+  countNodes,
   isFinished,
   LEVEL_5,
   type PlanState,
@@ -185,11 +186,12 @@ const MANY_REPLICAS_PER_NODE = 16;
 /** Each shard commits its writes separately, so more shards on the same nodes mean smaller batches and more messages. */
 function crowdingWarnings(map: ShardMap, { shards, replicas }: ReshardSpec): string[] {
   const nodes = activeNodes(map).length;
+  const unit = countNodes(activeNodes(map)) < nodes ? 'worker' : 'node';
   const size = replicas ?? Math.max(...map.shards.map(({ members }) => members.length));
   const perNode = Math.ceil((shards * size) / nodes);
   if (shards <= map.shards.length || perNode <= MANY_REPLICAS_PER_NODE) return [];
   return [
-    `${nodes} nodes are slower with ${shards} shards, because each node would host ${perNode} replicas. ` +
-      `Writes are already about half as fast with ${MANY_REPLICAS_PER_NODE} per node. To serve more requests, add nodes`,
+    `${nodes} ${unit}s are slower with ${shards} shards, because each ${unit} would host ${perNode} replicas. ` +
+      `Writes are already about half as fast with ${MANY_REPLICAS_PER_NODE} per ${unit}. To serve more requests, add nodes`,
   ];
 }

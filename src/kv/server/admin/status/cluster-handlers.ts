@@ -1,5 +1,6 @@
 /** Handles the routes that read the cluster status and the shard map, and locate a key. */
 
+import { isFirstWorker, nodeOfWorker } from '../../../../raft/transport/worker-id.ts';
 import {
   CONTROLLER_GROUP,
   EPOCHS_KEPT,
@@ -112,7 +113,12 @@ const routingView = memoize(
     epoch: cluster.epoch,
     tls,
     nodes: cluster.nodes.map(({ id, http }) => ({ id, http })),
-    shards: cluster.shards.map(({ id, slots, leader }) => ({ id, slots, leader })),
+    shards: cluster.shards.map(({ id, slots, leader, leader_worker: worker }) => ({
+      id,
+      slots,
+      leader,
+      ...(worker && { leader_worker: worker }),
+    })),
   }),
 );
 
@@ -124,10 +130,12 @@ const mapView = memoize(
     shards: map.shards.map((shard) => ({
       id: shardName(shard.id),
       slots: formatSlots(shard.slots),
-      members: shard.members.map((member) => member.node),
+      members: shard.members.map((member) => nodeOfWorker(member.node)),
       weight: shard.weight,
       ...(shard.avoids.length === 0 ? {} : { avoids: shard.avoids }),
     })),
-    nodes: map.nodes.map(({ id, http, peer, labels }) => ({ id, http, peer, labels })),
+    nodes: map.nodes
+      .filter(({ id }) => isFirstWorker(id))
+      .map(({ id, http, peer, labels }) => ({ id, http, peer, labels })),
   }),
 );

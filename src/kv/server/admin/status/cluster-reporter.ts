@@ -44,9 +44,10 @@ import { verificationStatusOf } from '../../../maintenance/verify/schedule.ts';
 import { balanceLine, roundedRate } from '../../../reshard/load/balance-view.ts';
 import type { AdminContext } from '../admin-context.ts';
 import { restoreView } from '../restore-handlers.ts';
+import { clusterByNode, mergeMovesWithinNodes } from './cluster-by-node.ts';
 import { assessCluster, automationFindings, type Observation } from './findings.ts';
 import { anyDown, missingReplicas } from './missing-replicas.ts';
-import { nodeView } from './node-view.ts';
+import { workerView } from './node-view.ts';
 import { upgradeView } from './upgrade-view.ts';
 
 const replicaSchema = z.object({
@@ -207,7 +208,7 @@ export class ClusterReporter {
     const plan = await pendingPlan;
     const shards = map.shards.map((shard) => this.#shard(shard, reports, plan));
     const nodes = map.nodes.map((node): NodeView => {
-      const view = nodeView(node, map, this.#context);
+      const view = workerView(node, map, this.#context);
       if (reports.has(node.id) || !['healthy', 'degraded', 'draining'].includes(view.state)) return view;
       // Heartbeats take seconds to reveal what this poll has just seen.
       return { ...view, state: 'suspect', since: new Date(clock.wallMs()).toISOString() };
@@ -245,7 +246,7 @@ export class ClusterReporter {
     const expiring = messagesOf('certificate_expiring');
     const wrongClocks = messagesOf('clock_offset');
     const unpatched = messagesOf('leveldb_unpatched');
-    return {
+    return clusterByNode({
       cluster_id: map.clusterId,
       epoch: map.epoch,
       ...assessment,
@@ -269,7 +270,7 @@ export class ClusterReporter {
       ...(isRestoring(map) && { restore: restoreView(map.restore!) }),
       missing_replicas: measured ? missingReplicas(map, members, plan, measured.capacity, this.#context) : [],
       rebuilds: rebuildsOf(map).map(({ group, node, cause }) => ({ group: groupLabel(group), node, cause })),
-    };
+    });
   }
 
   /**
@@ -291,7 +292,7 @@ export class ClusterReporter {
     const isCurrent = Boolean(host.get(CONTROLLER_GROUP)?.leaderNode);
     const seen: Observation = {
       map,
-      nodes: map.nodes.map((node) => nodeView(node, map, this.#context)),
+      nodes: map.nodes.map((node) => workerView(node, map, this.#context)),
       responds,
       hasLeader: (group) => hasMajority(maps.membersOf(group), (node) => knowsLeader(node, group)),
       replicaState: (node, group) => (!responds(node) ? undefined : hasFailed(node, group) ? 'damaged' : 'ok'),
@@ -328,7 +329,7 @@ export class ClusterReporter {
       state: stateOf(shard, leading !== undefined, up, plan),
       slots: formatSlots(shard.slots),
       slot_count: countSlots(shard.slots),
-      members,
+      members: mergeMovesWithinNodes(members.slice(0, shard.members.length), members.slice(shard.members.length)),
       leader: leading?.node ?? null,
       term: leading?.report?.term ?? null,
       keys: leading?.report?.keys ?? null,

@@ -5,28 +5,43 @@
 
 import type { GroupId, NodeId } from '../../../../raft/index.ts';
 import {
+  inSameNode,
+  isFirstWorker,
+  namesOfWorkers,
+  namesWorker,
+  nodeOfWorker,
+  nodesOfWorkers,
+  workerNameOf,
+} from '../../../../raft/transport/worker-id.ts';
+import {
   activeNodes,
   CONTROLLER_GROUP,
   compareNodeIds,
+  countNodes,
   desiredSize,
   groupName,
   groupOf,
   groupsOf,
   hasMajority,
+  hasReplicaOn,
   isFormed,
   isNewIncarnation,
   isRecovering,
   isRestoring,
   missingLinks,
+  nodeIdsOf,
   nodesOf,
   poorlySpread,
+  REPLICAS_DEFAULT,
   rebuildsOf,
   type ShardMap,
   toleranceOf,
+  workersOf,
 } from '../../../../shardctrl/index.ts';
 import { FINDING_CODES, type Finding, type FindingCode, findingOf } from '../../../api/admin/findings.ts';
 import { CERTIFICATE_DAYS, DAY_MS } from '../../../api/auth/certificate-days.ts';
 import type { ClusterAssessment, ClusterView, NodeView } from '../../../api/index.ts';
+import { defaultShardsFor } from '../../../api/limits/cluster-limits.ts';
 import { affectsHealth, hasHealthyMembers } from '../../../api/telemetry/cluster-status.ts';
 import { CLOCK_WARNING_MS } from '../../../api/telemetry/node-concerns.ts';
 import { formatDuration } from '../../../api/text/duration.ts';
@@ -47,6 +62,7 @@ const MAX_BACKUP_AGE_MS = 25 * 3_600_000;
 /** The state of the cluster, from a poll of all nodes or from their last heartbeats. */
 export interface Observation {
   readonly map: ShardMap;
+  /** One for each worker. */
   readonly nodes: readonly NodeView[];
   /** True if the node responds, directly or through a relay. */
   readonly responds: (node: NodeId) => boolean;
@@ -78,6 +94,7 @@ export function assessCluster(seen: Observation, context: AdminContext): Cluster
     configurationFindings,
     linkFindings,
     maintenanceFindings,
+    workerFindings,
   ];
   const findings = checks.flatMap((check) => [...check(seen, context)]);
   const servesKeys = findings.every(({ severity }) => severity !== 'critical');
@@ -98,7 +115,7 @@ export function assessCluster(seen: Observation, context: AdminContext): Cluster
   });
   const summary = findings.filter(affectsHealth).map(({ message }) => message);
   const serving = map.shards.length === 1 ? 'the only shard serves' : `all ${map.shards.length} shards serve`;
-  if (hasHealthyMembers(findings)) summary.push(`${serving} on ${map.nodes.length} healthy nodes`);
+  if (hasHealthyMembers(findings)) summary.push(`${serving} on ${countNodes(map.nodes)} healthy nodes`);
   return { health: summary.join('; '), tolerates, findings };
 }
 
@@ -130,11 +147,18 @@ function about(code: FindingCode, subjects: readonly (GroupId | NodeId)[], predi
   return subjects.length === 0 ? [] : [findingOf(code, `${listed(subjects)} ${text}`)];
 }
 
+/** Names the workers by their nodes, except where only some of a node's workers are meant. */
+const named = (ids: readonly NodeId[], { map }: Pick<Observation, 'map'>): string[] =>
+  namesOfWorkers(
+    ids,
+    map.nodes.map(({ id }) => id),
+  );
+
 const inSeconds = (ms: number): string => formatDuration(Math.round(ms / 1_000) * 1_000);
 
 function* dataFindings({ map, diverged, verification }: Observation, { diskSpace, maps }: AdminContext) {
   for (const { group, node, cause } of diverged) {
-    const text = `${group} on ${node} has diverged and may hold the only copy of acknowledged writes (${cause})`;
+    const text = `${group} on ${nodeOfWorker(node)} has diverged and may hold the only copy of acknowledged writes (${cause})`;
     yield findingOf('replica_diverged', `${text}: see docs/runbooks/diverged-replica.md`);
   }
   if (isRestoring(map)) {
@@ -212,18 +236,20 @@ function lostMajorities(
     const { members, joining, rebuilds = [] } = groupOf(seen.map, group)!;
     // A learner may have become a voter just before the leader failed, which the map then never shows.
     const losses = [...members, ...joining].flatMap(({ node, replica }) => {
-      if (context.liveness.isDown(node)) return `${node} is down`;
+      const name = nodeOfWorker(node);
+      const down = workersOf(seen.map, node).flatMap(({ id }) => (context.liveness.isDown(id) ? id : []));
+      if (down.includes(node)) return `${named(down, seen).find((each) => namesWorker(each, node))} is down`;
       if (context.losses.corruptReplicas(node).some((corrupt) => corrupt.group === group))
-        return `${node} has corrupt data`;
-      if (rebuilds.some((rebuild) => rebuild.replica === replica)) return `${node} awaits a rebuild`;
-      return seen.replicaState(node, group) === 'damaged' ? `a replica on ${node} has stopped` : [];
+        return `${name} has corrupt data`;
+      if (rebuilds.some((rebuild) => rebuild.replica === replica)) return `${name} awaits a rebuild`;
+      return seen.replicaState(node, group) === 'damaged' ? `a replica on ${name} has stopped` : [];
     });
     if (2 * losses.length < members.length) return false;
     causes.push(...losses);
     return true;
   });
   // To a node that is cut off, a majority that still serves looks lost too.
-  const seenBy = `as seen from ${context.self} (${listed(causes)})`;
+  const seenBy = `as seen from ${nodeOfWorker(context.self)} (${listed(causes)})`;
   return about(code, lost, `has|have no majority ${seenBy}: ${advice} (docs/runbooks/lost-majority.md)`);
 }
 
@@ -235,7 +261,11 @@ function* controllerOutage(seen: Observation, context: AdminContext, servesKeys:
     (id === self ? auth : liveness.lastHeartbeat(id))?.tokensLeftMs ?? Number.POSITIVE_INFINITY;
   const expired = running.filter((id) => leftMsOf(id) === 0);
   const until = 'until the controller is back';
-  yield* about('tokens_expired', expired, `rejects|reject requests with 503 ${until}: cached tokens have run out`);
+  yield* about(
+    'tokens_expired',
+    named(expired, seen),
+    `rejects|reject requests with 503 ${until}: cached tokens have run out`,
+  );
   const leftMs = Math.min(...running.map(leftMsOf));
   if (leftMs > 0 && Number.isFinite(leftMs))
     yield findingOf('tokens_expiring', `cached tokens run out in ${inSeconds(leftMs)}: requests then get 503 ${until}`);
@@ -267,10 +297,10 @@ function* redundancyFindings(
   yield* about('controller_degraded', [CONTROLLER_GROUP].filter(isDegraded), 'is degraded');
 
   const rebuilds = rebuildsOf(map);
-  const rebuilding = rebuilds.flatMap(({ node, outOfSpace }) => (outOfSpace ? [] : node));
+  const rebuilding = rebuilds.flatMap(({ node, outOfSpace }) => (outOfSpace ? [] : nodeOfWorker(node)));
   yield* about('replica_missing', rebuilding, 'has|have replicas to rebuild');
-  for (const { id } of map.nodes) {
-    const groups = rebuilds.flatMap(({ node, group, outOfSpace }) => (outOfSpace && node === id ? group : []));
+  for (const id of nodeIdsOf(map.nodes)) {
+    const groups = rebuilds.flatMap(({ node, group, outOfSpace }) => (outOfSpace && inSameNode(node, id) ? group : []));
     if (groups.length > 0)
       yield findingOf('replica_missing', `${id} has given up its replica of ${listed(groups)} for lack of disk space`);
   }
@@ -305,9 +335,9 @@ function* nodeFindings(seen: Observation, context: AdminContext) {
     if (code && state) byState.set(state, { code, ids: [...(byState.get(state)?.ids ?? []), node.id] });
   }
   for (const [state, { code, ids }] of byState) {
-    ids.sort(compareNodeIds);
-    if (ids.length > MAX_SEPARATE_NODES) yield* about(code, ids, `is|are ${state}${wholeZones(ids, seen.nodes)}`);
-    else yield* ids.flatMap((id) => about(code, [id], `is|are ${state}`));
+    const names = named(ids, seen).sort(compareNodeIds);
+    if (names.length > MAX_SEPARATE_NODES) yield* about(code, names, `is|are ${state}${wholeZones(ids, seen.nodes)}`);
+    else yield* names.flatMap((name) => about(code, [name], `is|are ${state}`));
   }
 }
 
@@ -324,14 +354,17 @@ function nodeFault(
   { self, liveness, losses, diskSpace }: AdminContext,
 ): readonly [FindingCode, state: string] | null {
   if (state === 'replacing') return ['node_down', 'being replaced: it must start with an empty data_dir'];
-  if (state === 'down' && losses.claimants(id).some((claimant) => isNewIncarnation(map, claimant))) {
-    const next = autoReplace ? 'waiting for its automatic replacement' : `run 'quorate nodes replace ${id}'`;
+  const node = nodeOfWorker(id);
+  // On an empty disk, the other workers start only once the first has been readmitted.
+  const isClaimed = (each: NodeId) => losses.claimants(each).some((claimant) => isNewIncarnation(map, claimant));
+  if (state === 'down' && (isClaimed(id) || isClaimed(node))) {
+    const next = autoReplace ? 'waiting for its automatic replacement' : `run 'quorate nodes replace ${node}'`;
     return ['node_down', `running without its data: ${next}`];
   }
   const summary = state === 'down' ? 'down, last seen degraded' : 'degraded';
   if (problems) return ['node_degraded', `${summary}: ${problems.map(({ detail }) => detail).join(', ')}`];
   if (responds(id) && liveness.relaysTo(id).length > 0 && (state === 'suspect' || liveness.isLinkDown(self, id)))
-    return ['link_down', `unreachable from ${self} but reachable from other nodes`];
+    return ['link_down', `unreachable from ${nodeOfWorker(self)} but reachable from other nodes`];
   if (state === 'down' || state === 'suspect') return ['node_down', draining ? `${state} and being drained` : state];
   if (liveness.isStopping(id)) return ['node_leaving', 'stopping'];
   if (state === 'draining') return ['node_leaving', state];
@@ -343,13 +376,13 @@ function* configurationFindings({ nodes, responds }: Observation, context: Admin
   const { self, liveness, openAccess, losses, commonSettings } = context;
   const running = nodes.map(({ id }) => id).filter(responds);
   const withAuth = (mode: AuthMode): NodeId[] =>
-    running.filter((id) => (id === self ? openAccess.mode : liveness.lastHeartbeat(id)?.auth) === mode);
+    nodesOfWorkers(running.filter((id) => (id === self ? openAccess.mode : liveness.lastHeartbeat(id)?.auth) === mode));
   const remedy = 'set auth.root_token_file on every node';
   yield* about('auth_missing', withAuth('refusing'), `has|have no auth settings and cannot serve clients: ${remedy}`);
   if (withAuth('required').length > 0)
     yield* about('auth_incomplete', withAuth('open'), `serves|serve anyone, but other nodes require tokens: ${remedy}`);
 
-  for (const id of new Set(losses.duplicates().map(({ node }) => node))) {
+  for (const id of nodesOfWorkers(losses.duplicates().map(({ node }) => node))) {
     const advice = responds(id)
       ? 'stop it, or give it another id; the log has its address'
       : `it appeared while ${id} was running, so only 'quorate nodes replace ${id}' makes it the replacement`;
@@ -360,7 +393,7 @@ function* configurationFindings({ nodes, responds }: Observation, context: Admin
     // The digest of a token file would let a `monitor` token test guesses of the root token.
     const textOf = (value: string, i: number): string =>
       setting.endsWith('_token_file') ? `${i === 0 ? 'one set of tokens' : 'another'}` : value;
-    const values = [...nodesByValue].map(([value, ids], i) => `${textOf(value, i)} on ${listed(ids)}`);
+    const values = [...nodesByValue].map(([value, ids], i) => `${textOf(value, i)} on ${listed(nodesOfWorkers(ids))}`);
     yield findingOf('settings_differ', `${setting} should be equal on all nodes, but is ${values.join(', and ')}`);
   }
 }
@@ -368,7 +401,9 @@ function* configurationFindings({ nodes, responds }: Observation, context: Admin
 /** Reports the links between other nodes. `nodeFault` reports those of this node. */
 function* linkFindings({ nodes, responds }: Observation, { self, liveness }: AdminContext) {
   const peers = nodes.flatMap(({ id }) => (id !== self && responds(id) ? id : []));
-  const links = missingLinks(peers, (a, b) => !liveness.isLinkDown(a, b)).map((pair) => pair.join(' and '));
+  const links = missingLinks(peers, (a, b) => !liveness.isLinkDown(a, b)).map((pair) =>
+    (inSameNode(...pair) ? pair.map(workerNameOf) : pair.map(nodeOfWorker).sort(compareNodeIds)).join(' and '),
+  );
   if (links.length > 0) yield findingOf('link_down', `the link is broken between ${listed(links)}`);
 }
 
@@ -387,7 +422,7 @@ function* maintenanceFindings(seen: Observation, { self, clock, clusterClock, li
     const text = `verification is overdue: a shard has not been verified since ${verification.oldest}`;
     yield findingOf('verification_overdue', text);
   }
-  for (const { id, certificate_expires: expires } of nodes) {
+  for (const { id, certificate_expires: expires } of nodes.filter(({ id }) => isFirstWorker(id))) {
     const leftMs = expires === undefined ? Number.POSITIVE_INFINITY : Date.parse(expires) - clock.wallMs();
     if (leftMs <= CERTIFICATE_DAYS.warning * DAY_MS) {
       const verb = leftMs > 0 ? 'expires' : 'expired';
@@ -400,10 +435,21 @@ function* maintenanceFindings(seen: Observation, { self, clock, clusterClock, li
     }
   }
   const ids = nodes.flatMap(({ id }) =>
-    (id === self ? liveness : liveness.lastHeartbeat(id))?.levelDb?.warns ? id : [],
+    (id === self ? liveness : liveness.lastHeartbeat(id))?.levelDb?.warns ? nodeOfWorker(id) : [],
   );
   if (ids.length > 0) {
     const text = `the published LevelDB binding on ${listed(ids)} does not verify block checksums`;
     yield findingOf('leveldb_unpatched', `${text}; unset QUORATE_LEVELDB, and build the patched LevelDB`);
   }
+}
+
+/** A worker without a replica only takes requests off the others. */
+function* workerFindings({ map, plan }: Observation) {
+  const workers = activeNodes(map);
+  const replicas = Math.max(REPLICAS_DEFAULT, ...map.shards.map((shard) => shard.replicas));
+  const shards = defaultShardsFor(workers.length, replicas);
+  if (plan !== null || shards <= map.shards.length || countNodes(workers) === workers.length) return;
+  const idle = workers.filter(({ id }) => !map.shards.some((shard) => hasReplicaOn(shard, id))).length;
+  const text = `${idle} of ${workers.length} workers hold no shard: run 'quorate reshard --shards ${shards}' to use them`;
+  yield findingOf('idle_workers', text);
 }

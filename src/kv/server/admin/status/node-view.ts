@@ -1,16 +1,19 @@
-/** Converts a node of the shard map to its API form, with its health as seen from this node. */
-import { groupLabel, isReplacing, type NodeEntry, type ShardMap } from '../../../../shardctrl/index.ts';
+/** Converts the workers of the shard map to the API's nodes, with their health as seen from this one. */
+import type { NodeId } from '../../../../raft/index.ts';
+import { nodeOfWorker, workerNameOf, workerNumberOf } from '../../../../raft/transport/worker-id.ts';
+import { groupLabel, isReplacing, type NodeEntry, type ShardMap, workersOf } from '../../../../shardctrl/index.ts';
 import type { NodeView } from '../../../api/index.ts';
 import { withDetail } from '../../../cluster/peers/node-health.ts';
 import type { AdminContext } from '../admin-context.ts';
 
-export function nodeView(node: NodeEntry, map: ShardMap, { self, liveness, health }: AdminContext): NodeView {
+/** Describes one worker as if it were a node. */
+export function workerView(node: NodeEntry, map: ShardMap, { self, liveness, health }: AdminContext): NodeView {
   const { id, http, peer, labels } = node;
   const contact = isReplacing(map, id) ? 'replacing' : id === self ? 'healthy' : liveness.state(id);
   // A stall ends with the node's exit, and a restart will not help. It must not come to look like an ordinary outage.
   const stall = liveness.lastHeartbeat(id)?.problems?.filter(({ cause }) => cause === 'disk_stalled') ?? [];
-  const isSilent = contact === 'down' || contact === 'suspect';
-  const problems = (isSilent ? stall.map(withDetail) : health.reportedProblemsOf(id)).map((problem) => ({
+  const hasNoContact = contact === 'down' || contact === 'suspect';
+  const problems = (hasNoContact ? stall.map(withDetail) : health.reportedProblemsOf(id)).map((problem) => ({
     cause: problem.cause,
     ...(problem.groups !== null && { groups: problem.groups.map(groupLabel) }),
     detail: problem.detail,
@@ -29,5 +32,46 @@ export function nodeView(node: NodeEntry, map: ShardMap, { self, liveness, healt
     since: new Date(liveness.stateSinceMs(id)).toISOString(),
     ...(expiresMs !== undefined && { certificate_expires: new Date(expiresMs).toISOString() }),
     ...(levelDb && { leveldb: levelDb.build }),
+  };
+}
+
+/** @param id of a node that the map lists */
+export const nodeView = (id: NodeId, map: ShardMap, context: AdminContext): NodeView =>
+  combine(workersOf(map, id).map((worker) => workerView(worker, map, context)));
+
+/** Combines the results of `workerView` into one view per node. */
+export const nodeViews = (workers: readonly NodeView[]): NodeView[] =>
+  [...Map.groupBy(workers, ({ id }) => nodeOfWorker(id)).values()].map(combine);
+
+const isSilent = ({ state }: NodeView): boolean => state === 'down' || state === 'suspect';
+
+/** A worker that is drained after a cut of `workers` does not change the state of its node. */
+function stateOf(first: NodeView, workers: readonly NodeView[]): NodeView['state'] {
+  if (workers.some(({ state }) => state === 'replacing')) return 'replacing';
+  if (workers.every(isSilent)) return workers.every(({ state }) => state === 'down') ? 'down' : 'suspect';
+  if (first.draining) return 'draining';
+  return workers.some((worker) => isSilent(worker) || worker.problems !== undefined) ? 'degraded' : 'healthy';
+}
+
+function combine(unordered: readonly NodeView[]): NodeView {
+  const views = unordered.toSorted((a, b) => workerNumberOf(a.id) - workerNumberOf(b.id));
+  const first = views[0]!;
+  const problems = views.flatMap(({ id, problems = [] }) =>
+    problems.map((problem) =>
+      views.length === 1 ? problem : { ...problem, detail: `${workerNameOf(id)}: ${problem.detail}` },
+    ),
+  );
+  const workers = views.map(({ id, peer, state, since }) => ({
+    id: workerNameOf(id),
+    worker: workerNumberOf(id),
+    peer,
+    state,
+    since,
+  }));
+  return {
+    ...first,
+    state: stateOf(first, views),
+    ...(problems.length > 0 && { problems }),
+    workers,
   };
 }

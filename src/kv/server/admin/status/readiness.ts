@@ -4,7 +4,7 @@
  */
 
 import type { GroupId, NodeId } from '../../../../raft/index.ts';
-import { groupLabel, rebuildsOf } from '../../../../shardctrl/index.ts';
+import { countNodes, groupLabel, rebuildsOf } from '../../../../shardctrl/index.ts';
 import type { ReadinessView } from '../../../api/index.ts';
 import { describeProblem } from '../../../cluster/peers/node-health.ts';
 import type { AdminContext } from '../admin-context.ts';
@@ -46,7 +46,9 @@ function diskCheck({ self, maps, liveness, health }: AdminContext): ReadinessVie
   if (problem === undefined) return [];
   const nodes = maps.map?.nodes ?? [];
   const working = nodes.filter(({ id }) => liveness.isHealthy(id) && diskProblem(id) === undefined);
-  return 2 * working.length > nodes.length ? [{ name: 'disk', ok: false, detail: describeProblem(problem) }] : [];
+  return 2 * countNodes(working) > countNodes(nodes)
+    ? [{ name: 'disk', ok: false, detail: describeProblem(problem) }]
+    : [];
 }
 
 function replicaChecks({ self, host, maps, health }: AdminContext): ReadinessView['checks'] {

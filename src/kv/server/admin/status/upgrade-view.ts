@@ -1,5 +1,6 @@
 /** Describes the state of a rolling upgrade, from the shard map and the nodes' heartbeats. */
 import type { NodeId } from '../../../../raft/index.ts';
+import { nodeOfWorker, nodesOfWorkers } from '../../../../raft/transport/worker-id.ts';
 import { activeLevel, type ShardMap, targetLevel } from '../../../../shardctrl/index.ts';
 import type { UpgradeView } from '../../../api/index.ts';
 import type { AdminContext } from '../admin-context.ts';
@@ -15,9 +16,9 @@ export function upgradeView(context: AdminContext, map: ShardMap, hasPlan: boole
   if (level < targetLevel(map)) {
     return view('finalizing', `waiting for every shard to log feature level ${targetLevel(map)}`);
   }
-  const obstacles = nodes.flatMap((node) => obstacleOf(node, newest) ?? []);
+  const obstacles = [...new Set(nodes.flatMap((node) => obstacleOf(node, newest) ?? []))];
   if (hasPlan) obstacles.push('a resharding plan is not finished');
-  const raised = nodes.flatMap((node) => (node.pledged_level === newest ? node.id : [])).join(', ');
+  const raised = nodesOfWorkers(nodes.flatMap((node) => (node.pledged_level === newest ? node.id : []))).join(', ');
   const note = raised && `. After an earlier attempt, ${raised} can no longer be rolled back`;
   return obstacles.length > 0
     ? view('blocked', `the upgrade to feature level ${newest} cannot be finalized yet: ${obstacles.join('; ')}${note}`)
@@ -30,7 +31,8 @@ function levelsOf({ self, levels, liveness }: AdminContext, id: NodeId): NodeVie
   return { id, supported_level: heartbeat?.supportedLevel ?? null, pledged_level: heartbeat?.minLevel ?? null };
 }
 
-function obstacleOf({ id, supported_level: supported }: NodeView, level: number): string | null {
+function obstacleOf({ id: worker, supported_level: supported }: NodeView, level: number): string | null {
+  const id = nodeOfWorker(worker);
   if (supported === null) return `${id} is unreachable (start or drain it)`;
   return supported < level ? `${id} runs an older build` : null;
 }

@@ -1,5 +1,6 @@
 /** Builds the endpoints that Express serves: one per admin route, plus the probes and the OpenAPI document. */
 
+import { isServingCheck, type ReadinessView } from '../../../api/admin/cluster.ts';
 import type { Route } from '../../../api/admin/route.ts';
 import { ADMIN_ROUTE_NAMES, ADMIN_ROUTES, type AdminService } from '../../../api/admin/routes.ts';
 import type { Caller, Permission, Principal } from '../../../api/auth/access.ts';
@@ -30,7 +31,14 @@ type Handler = (
   caller: Caller,
 ) => Promise<Result<object>>;
 
-export function createEndpoints(admin: AdminService, epoch: () => number): Endpoint[] {
+/** Returns the checks of `/readyz`. `isHealthCheck` is true for `?serving`, which load balancers use. */
+export type ReadinessSource = (isHealthCheck: boolean) => Promise<ReadinessView['checks']>;
+
+export function createEndpoints(
+  admin: AdminService,
+  epoch: () => number,
+  readiness: ReadinessSource = async () => admin.readiness().checks,
+): Endpoint[] {
   return [
     // The cast is safe because the input is validated against the schemas that the handler's type is derived from.
     ...ADMIN_ROUTE_NAMES.map((name) => routeEndpoint(ADMIN_ROUTES[name], admin[name] as Handler, epoch)),
@@ -44,7 +52,7 @@ export function createEndpoints(admin: AdminService, epoch: () => number): Endpo
       method: 'GET',
       path: '/readyz',
       permission: 'public',
-      handle: ({ query }, caller) => readinessResponse(admin, query, caller, epoch()),
+      handle: ({ query }, caller) => readinessResponse(readiness, query, caller, epoch()),
     },
     {
       method: 'GET',
@@ -122,21 +130,25 @@ function successResponse(route: Route, value: object, epoch: number): HttpRespon
 /** Serializes each response object once: thousands of long polls may complete with the same shard map. */
 const serialize = memoize((value: object) => Buffer.from(JSON.stringify(value)));
 
-/** The readiness checks of the node itself, not its replicas. If they pass, the node can forward requests. */
-const NODE_CHECKS = ['cluster', 'map', 'level', 'service', 'tokens', 'disk'];
-
-function readinessResponse(admin: AdminService, query: Query, caller: Caller, epoch: number): HttpResponse {
+async function readinessResponse(
+  readiness: ReadinessSource,
+  query: Query,
+  caller: Caller,
+  epoch: number,
+): Promise<HttpResponse> {
   const verbose = flagParameter(query, 'verbose');
   if (!verbose.ok) return problemResponse(verbose.error, epoch);
   const denial = verbose.value ? caller.check(['monitor']) : null;
   if (denial !== null) return problemResponse(denial.error, epoch);
   const serving = flagParameter(query, 'serving');
   if (!serving.ok) return problemResponse(serving.error, epoch);
-  const checks = admin.readiness().checks.filter(({ name }) => !serving.value || NODE_CHECKS.includes(name));
+  const checks = (await readiness(serving.value)).filter((check) => !serving.value || isServingCheck(check));
   const ready = checks.every(({ ok }) => ok);
   const body = verbose.value ? { ready, checks } : { ready };
   if (ready) return jsonResponse(200, JSON.stringify(body), epoch);
-  const failing = checks.filter((check) => !check.ok).map((check) => `${check.name}: ${check.detail}`);
+  const failing = checks
+    .filter((check) => !check.ok)
+    .map(({ worker, name, detail }) => `${worker === undefined ? '' : `worker ${worker}: `}${name}: ${detail}`);
   const detail =
     failing.length > 0 && caller.principal?.allows('monitor') ? failing.join('; ') : 'this node is not ready';
   return problemResponse({ code: 'unavailable', detail }, epoch, { extra: body });

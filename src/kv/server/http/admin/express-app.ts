@@ -22,12 +22,13 @@ import { parseQuery, pathEnd } from '../server/query.ts';
 import { requestIdOf } from '../server/request-headers.ts';
 import type { Call, Responder } from '../server/responder.ts';
 import { internalError, methodNotAllowed, noSuchPath, rejectionResponse } from '../server/response.ts';
-import { createEndpoints, type Endpoint } from './endpoints.ts';
+import { createEndpoints, type Endpoint, type ReadinessSource } from './endpoints.ts';
 
 interface ExpressAppOptions {
   readonly kv: KvService;
   readonly admin: AdminService;
   readonly responder: Responder;
+  readonly readiness?: ReadinessSource;
   readonly prometheus?: (req: IncomingMessage, res: ServerResponse) => void;
 }
 
@@ -49,7 +50,7 @@ export function createExpressApp(options: ExpressAppOptions): App {
   app.set('query parser', false);
   app.use(checkEscapes(options));
   app.route(CONSOLE_PATHS).get(serveConsole(options)).all(rejectMethod('GET, HEAD', options));
-  const endpoints = createEndpoints(options.admin, () => kv.epoch());
+  const endpoints = createEndpoints(options.admin, () => kv.epoch(), options.readiness);
   // Deny by default: what is mounted below needs a token unless it is declared public, and so do unknown paths.
   const publicPaths = new Set(endpoints.filter(({ permission }) => permission === 'public').map(({ path }) => path));
   const needsToken = authorize('authenticated', options);

@@ -63,6 +63,7 @@ export class Responder {
   readonly #clusterId: () => string | null;
   readonly #streams = new Set<ResponseStream>();
   readonly #drain: ConnectionDrain;
+  readonly #worker: string | undefined;
   #slowLoggedMs = Number.NEGATIVE_INFINITY;
 
   constructor(
@@ -71,7 +72,9 @@ export class Responder {
     cors: CorsPolicy | null,
     clusterId: () => string | null,
     drain: ConnectionDrain,
+    worker?: number,
   ) {
+    this.#worker = worker?.toString();
     this.#log = log;
     this.#metrics = metrics;
     this.#cors = cors;
@@ -82,10 +85,11 @@ export class Responder {
     });
   }
 
-  /** Appends `X-Quorate-Cluster`, unless the node has not joined a cluster yet. */
+  /** Appends `X-Quorate-Cluster`, unless the node has not joined a cluster yet, and `X-Quorate-Worker` if it has several. */
   nameCluster(headers: string[]): void {
     const clusterId = this.#clusterId();
     if (clusterId !== null) headers.push('X-Quorate-Cluster', clusterId);
+    if (this.#worker !== undefined) headers.push('X-Quorate-Worker', this.#worker);
   }
 
   /** True if the call is a long poll that must end, because the node is closing its connections. */

@@ -1,6 +1,7 @@
 /** Builds JSON and error responses as plain data, so that real sockets and simulated clients receive the same bytes. */
 
 import { isUtf8 } from 'node:buffer';
+import { nodeOfWorker } from '../../../../raft/transport/worker-id.ts';
 import { ERRORS } from '../../../api/errors.ts';
 import type { ApiError, Failure } from '../../../api/index.ts';
 
@@ -98,7 +99,7 @@ export function problemJson(error: ApiError, options: ProblemOptions = {}): stri
     shard: error.shard,
     slot: error.slot,
     epoch: error.epoch,
-    leader: error.leader,
+    leader: error.leader && nodeOfWorker(error.leader),
     phase: error.phase,
     reason: error.reason,
     outage_ms: error.outageMs,
