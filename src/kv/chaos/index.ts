@@ -30,6 +30,8 @@ export { InputError } from './support/input-error.ts';
 const MIB = 1024 * 1024;
 /** A tmpfs takes memory when it is filled, so it is the smaller one. */
 const BASE_DISK_BYTES = { ext4: 512 * MIB, tmpfs: 256 * MIB };
+/** Each worker has a log of its own. */
+const DISK_BYTES_PER_WORKER = 128 * MIB;
 /** Leaves room for a key's log entry, its history, and its copies during a move and a snapshot. */
 const DISK_BYTES_PER_KEY = 4_096;
 /**
@@ -89,7 +91,11 @@ async function runLocal(options: ChaosOptions & { cluster: LocalCluster }, ports
       program: ports.program,
       snapshotLogBytes: Math.max(SNAPSHOT_LOG_BYTES.min, keys * SNAPSHOT_LOG_BYTES.perKey),
       spareHosts: background.includes('members') ? 1 : 0,
-      disks: plan.disks && { kind: plan.disks, sizeBytes: BASE_DISK_BYTES[plan.disks] + keys * DISK_BYTES_PER_KEY },
+      disks: plan.disks && {
+        kind: plan.disks,
+        sizeBytes:
+          BASE_DISK_BYTES[plan.disks] + (cluster.workers - 1) * DISK_BYTES_PER_WORKER + keys * DISK_BYTES_PER_KEY,
+      },
     });
     try {
       const code = await runOn(new LocalTarget(options, plan, testbed, journal, random), options, journal, ports);

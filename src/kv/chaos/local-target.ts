@@ -9,6 +9,7 @@ import { RESHARD_KINDS, ReshardDriver } from './drivers/reshard-driver.ts';
 import { ClusterMonitor } from './monitor/cluster-monitor.ts';
 import type { Journal } from './monitor/journal.ts';
 import { LogCheck } from './monitor/log-check.ts';
+import { checkPlacement } from './monitor/placement-check.ts';
 import { Plans } from './monitor/plans.ts';
 import type { FaultContext } from './nemeses/nemesis.ts';
 import type { ChaosOptions, LocalCluster } from './options.ts';
@@ -62,6 +63,7 @@ export class LocalTarget implements Target {
     this.prefix = newPrefix(seed);
     this.endpoints = testbed.hosts.endpoints;
     this.monitor = new ClusterMonitor(this.endpoints, journal);
+    this.monitor.onView = checkPlacement(journal);
     this.#client = new QuorateClient({ endpoints: this.endpoints, timeoutMs: ADMIN_TIMEOUT_MS });
     this.#plans = new Plans(this.#client, journal);
     this.#logCheck = new LogCheck(testbed, journal);
@@ -70,7 +72,7 @@ export class LocalTarget implements Target {
     this.skipped = plan.skipped;
     const links = plan.network === 'proxy' ? 'links through proxies' : 'a network namespace for each node';
     const disks = plan.disks === null ? '' : `, a disk (${plan.disks}) for each node`;
-    this.description = `${cluster.nodes} nodes, ${cluster.shards} initial shards, ${cluster.replicas} replicas, ${links}${disks}`;
+    this.description = `${cluster.nodes} nodes${cluster.workers > 1 ? ` of ${cluster.workers} workers` : ''}, ${cluster.shards} initial shards, ${cluster.replicas} replicas, ${links}${disks}`;
   }
 
   drive({ workloads, probe, signal }: DriverContext): Promise<void>[] {
@@ -132,7 +134,12 @@ export class LocalTarget implements Target {
     this.testbed.logs.poll();
     const hasStalled = this.#journal.hasFinished('disk-stall');
     const hasRestarted = this.testbed.promises.comparisons > 0;
-    for (const name of ['raft', ...(hasRestarted ? ['promises'] : []), ...(hasStalled ? ['syncs'] : [])])
+    for (const name of [
+      'raft',
+      ...(this.testbed.workers > 1 ? ['placement'] : []),
+      ...(hasRestarted ? ['promises'] : []),
+      ...(hasStalled ? ['syncs'] : []),
+    ])
       judgements.push(clusterJudgement(name, this.#journal.violationsOf(name), null));
     this.#client.close();
     return {

@@ -9,6 +9,7 @@ import type { Workload } from './workloads/workload.ts';
 export interface LocalCluster {
   readonly kind: 'local';
   readonly nodes: number;
+  readonly workers: number;
   readonly shards: number;
   readonly replicas: number;
   readonly network: 'auto' | 'proxy' | 'namespaces';

@@ -42,11 +42,15 @@ export const needsIsolation = ({ network }: LocalCluster, { nemeses }: Selection
 
 /** @throws InputError if the machine supports nothing of what was selected */
 export function planRun(
-  { network }: LocalCluster,
-  { nemeses, background, workloads }: ChaosOptions,
+  { network, workers }: LocalCluster,
+  { nemeses: selected, background, workloads }: ChaosOptions,
   machine: Machine,
 ): RunPlan {
   const { isolation, hasNetem, ext4Problem, faketime } = machine;
+  // These are not reported as untested: a node with one worker has no such faults.
+  const nemeses = selected.filter(({ needsWorkers }) => !needsWorkers || workers > 1);
+  if (selected.length > 0 && nemeses.length + background.length === 0)
+    throw new InputError(`--nemesis ${selected[0]!.name}: needs --workers`);
   if (network === 'namespaces' && isolation !== 'network')
     throw new InputError('--network namespaces: needs Linux, root, and the programs unshare and ip');
   // Namespaces drop real packets. The aimed faults need proxies, which delay one direction of one link, and only a

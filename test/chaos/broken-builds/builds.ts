@@ -10,6 +10,8 @@ export interface BrokenBuild {
   readonly edits: readonly (Edit | string)[];
   /** The nemeses that expose the bug, in the syntax of the harness's command line. */
   readonly nemeses: string;
+  /** Further flags that the bug needs. */
+  readonly flags?: readonly string[];
   /** True if the bug can keep the cluster from coming back, so that no client lives to see a violation. */
   readonly mayNotRecover?: boolean;
 }
@@ -233,5 +235,25 @@ export const BROKEN_BUILDS: readonly BrokenBuild[] = [
       },
     ],
     nemeses: 'none',
+  },
+  {
+    name: 'two-replicas-in-a-node',
+    description: 'Placement takes the workers of a node for nodes, and the controller accepts that.',
+    edits: [
+      {
+        file: 'src/shardctrl/planner/placement.ts',
+        find: 'staying.some(({ node }) => inSameNode(node, id))',
+        replace: 'staying.some(({ node }) => node === id)',
+      },
+      {
+        file: 'src/shardctrl/planner/failure-domains.ts',
+        find: 'others.some((other) => inSameNode(other.id, id))',
+        replace: 'others.some((other) => other.id === id)',
+      },
+      { file: 'src/shardctrl/planner/failure-domains.ts', find: 'nodeOfWorker(id)', replace: 'id' },
+      { file: 'src/shardctrl/state/commands/members.ts', find: 'if (doubled !== undefined)', replace: 'if (false)' },
+    ],
+    nemeses: 'members,reshard',
+    flags: ['--workers=3'],
   },
 ];

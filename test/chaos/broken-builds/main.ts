@@ -36,9 +36,13 @@ async function isReported(build: BrokenBuild): Promise<boolean> {
     const main = await installBrokenBuild(build, directory);
     // With a generous limit, a slow machine cannot be mistaken for a broken build.
     const selection = flags['all-faults'] ? [] : [`--nemesis=${build.nemeses}`, `--time=${TIME}`, '--limit=60s'];
-    const { status } = spawnSync(process.execPath, [main, 'chaos', ...selection, `--out=${REPORTS}/${build.name}`], {
-      stdio: 'inherit',
-    });
+    const { status } = spawnSync(
+      process.execPath,
+      [main, 'chaos', ...(build.flags ?? []), ...selection, `--out=${REPORTS}/${build.name}`],
+      {
+        stdio: 'inherit',
+      },
+    );
     return (
       status === EXIT.violation ||
       (build.mayNotRecover === true && (status === EXIT.noProgress || status === EXIT.crash))

@@ -32,11 +32,13 @@ export interface LocalClusterOptions extends Partial<Omit<ProcessClusterOptions,
   readonly secure?: boolean;
   /** Opens a listener for the Redis protocol on each initial node. */
   readonly redis?: boolean;
+  /** The most workers that a node will have. Default: `workers`. */
+  readonly maxWorkers?: number;
 }
 
-async function freeAddresses(ids: readonly string[]): Promise<NodeAddresses[]> {
-  const ports = await freePorts(ids.length * 2);
-  return ids.map((_, i) => ({ http: `127.0.0.1:${ports[i]}`, peer: `127.0.0.1:${ports[ids.length + i]}` }));
+async function freeAddresses(ids: readonly string[], workers = 1): Promise<NodeAddresses[]> {
+  const ports = await freePorts(ids.length * (1 + workers));
+  return ids.map((_, i) => ({ http: `127.0.0.1:${ports[i]}`, peer: `127.0.0.1:${ports[ids.length + i * workers]}` }));
 }
 
 async function withRedis(places: readonly NodeAddresses[]): Promise<NodeAddresses[]> {
@@ -60,9 +62,12 @@ function secureNodes(dir: string, ids: readonly string[], places: readonly NodeA
 
 export class LocalCluster extends ProcessCluster {
   readonly #isSecure: boolean;
+  readonly #maxWorkers: number | undefined;
   readonly #clients: QuorateClient[] = [];
 
-  private constructor({ secure = false, redis = false, addresses = freeAddresses, ...options }: LocalClusterOptions) {
+  private constructor({ secure = false, redis = false, ...options }: LocalClusterOptions) {
+    const maxWorkers = options.maxWorkers ?? options.workers;
+    const { addresses = (ids) => freeAddresses(ids, maxWorkers) } = options;
     super({
       ...options,
       ...(secure && { secureNodes }),
@@ -70,6 +75,7 @@ export class LocalCluster extends ProcessCluster {
       addresses: redis ? (ids) => addresses(ids).then(withRedis) : addresses,
     });
     this.#isSecure = secure;
+    this.#maxWorkers = maxWorkers;
   }
 
   static start(options: LocalClusterOptions = {}): Promise<LocalCluster> {
@@ -78,7 +84,7 @@ export class LocalCluster extends ProcessCluster {
 
   /** Starts a new node that joins the cluster. Does not wait until it is ready. */
   async join(id: string): Promise<LocalNode> {
-    const place = (await freeAddresses([id]))[0]!;
+    const place = (await freeAddresses([id], this.#maxWorkers))[0]!;
     const view = await this.clusterView();
     return this.joinAt(
       id,

@@ -58,6 +58,8 @@ export class ClusterMonitor {
   health = '';
   /** True once an endpoint has not answered, or a node has been reported as unhealthy. */
   hasSeenFailure = false;
+  /** Called with every status that a node returns. */
+  onView: ((view: ClusterView) => void) | undefined;
   readonly #endpoints: readonly string[];
   readonly #journal: Journal;
   readonly #stop = new AbortController();
@@ -147,6 +149,7 @@ export class ClusterMonitor {
   }
 
   #update(view: ClusterView): void {
+    this.onView?.(view);
     if (view.epoch < this.#epoch) return;
     this.#view = view;
     const atMs = this.#journal.now();

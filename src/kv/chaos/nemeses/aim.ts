@@ -23,6 +23,10 @@ export const owns = (shard: MonitoredShard, key: string): boolean => containsSlo
 export const sampleKeys = ({ monitor, requests }: FaultContext): string[] =>
   monitor.shards.flatMap((shard) => requests.keys.filter((key) => owns(shard, key)).slice(0, 2));
 
+/** The worker of the node that has its replica of the shard, as last seen. */
+export const workerWith = ({ monitor }: ClusterContext, node: string, shard: string): number =>
+  monitor.view?.shards.find(({ id }) => id === shard)?.members.find((member) => member.node === node)?.worker ?? 1;
+
 /** True if every group of the node keeps a majority without it. */
 export async function canStop({ endpoints }: ClusterContext, node: string): Promise<boolean> {
   for (const endpoint of endpoints) {

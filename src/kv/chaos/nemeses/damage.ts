@@ -16,6 +16,7 @@ import {
   writeSync,
 } from 'node:fs';
 import { join, relative } from 'node:path';
+import { workerIdOf, workerNameOf } from '../../../raft/transport/worker-id.ts';
 import type { SeededRandom } from '../../../seeded-random.ts';
 import type { ClusterView } from '../../client/index.ts';
 import { bothWays } from '../network/links.ts';
@@ -137,7 +138,13 @@ const nemesis = (
     testbed.damaged.add(victim);
     if (name === 'corrupt:state') testbed.damagedTables.add(victim);
     await testbed.kill(victim);
-    const what = `${victim}: ${damage(testbed.dataDir(victim), random)}; ${laggard} lags, and ${leader} is cut off`;
+    // Only `wipe:all` hits all workers. The others hit one that has a replica.
+    const workers = monitor.view!.shards.flatMap(({ members }) =>
+      members.flatMap(({ node, worker }) => (node === victim && worker) || []),
+    );
+    const worker = name === 'wipe:all' || workers.length === 0 ? undefined : random.pick(workers);
+    const owner = worker === undefined ? victim : workerNameOf(workerIdOf(victim, worker));
+    const what = `${owner}: ${damage(testbed.dataDir(victim, worker), random)}; ${laggard} lags, and ${leader} is cut off`;
     await testbed.links.set(bothWays([leader], testbed.ids), { cut: true });
     const connected = testbed.ids.filter((id) => id !== leader);
     await testbed.links.set(bothWays([laggard], connected), { cut: false });

@@ -5,7 +5,7 @@ import type { CompactionView } from '../../client/index.ts';
 import { toward } from '../network/links.ts';
 import { callAdmin } from '../support/admin-call.ts';
 import { sleep } from '../support/sleep.ts';
-import { metricOf, within } from './aim.ts';
+import { metricOf, within, workerWith } from './aim.ts';
 import { DECIDING_MS, duringCommits, findCoordinator } from './coordinator.ts';
 import { filesBelow, flipBytes, repair } from './damage.ts';
 import type { FaultContext, Nemesis } from './nemesis.ts';
@@ -51,7 +51,7 @@ export const LIVE_CORRUPTION: Nemesis = {
       await sleep(DECIDING_MS);
       // Without replies, the decision stays open until the node has read a damaged block.
       await testbed.links.set(toward(node, testbed.ids), { cut: true });
-      const [state, beganMs] = [join(testbed.dataDir(node), 'state'), journal.now()];
+      const [state, beganMs] = [join(testbed.dataDir(node, workerWith(context, node, home)), 'state'), journal.now()];
       const isOfHome = (path: string): boolean => relative(state, path).startsWith(`g${home.slice(1)}-`);
       testbed.damaged.add(node);
       testbed.damagedTables.add(node);

@@ -62,6 +62,8 @@ export interface Nemesis<Context = FaultContext> {
   readonly name: string;
   readonly description: string;
   readonly needs: readonly Capability[];
+  /** True if it applies only to nodes with several workers. */
+  readonly needsWorkers?: boolean;
   /** True if it prepares a particular moment, or sends requests of its own. The background changes pause for it. */
   readonly isAimed?: boolean;
   /** True if it opens each cycle of faults, so that even a short run has it. */

@@ -2,6 +2,7 @@
  * Two faults at once: a node crashes during the election or the recovery that another fault has caused. With one fault
  * at a time, every election and every snapshot would run undisturbed. `move.ts` does the same for a cutover.
  */
+import { nodeOfWorker } from '../../../raft/transport/worker-id.ts';
 import { bothWays } from '../network/links.ts';
 import { keyPath, rawRequest } from '../support/raw-http.ts';
 import { sleep } from '../support/sleep.ts';
@@ -81,7 +82,7 @@ async function duringSnapshot(context: FaultContext): Promise<Fault | null> {
   await delayLinks(context, LINK_DELAY_MS);
   await testbed.links.set(bothWays([laggard], testbed.ids), { cut: false });
   const isToLaggard = ({ msg }: { msg: string }): boolean =>
-    msg.startsWith('sending a snapshot') && msg.endsWith(laggard);
+    msg.startsWith('sending a snapshot') && nodeOfWorker(msg.split(' ').at(-1)!) === laggard;
   const sending = await testbed.logs.next(isToLaggard, within(context, WAIT_LIMIT_MS));
   const second = sending && (await crashSoon(context, random.pick([laggard, sending.node])));
   if (second === null) return null;

@@ -20,9 +20,10 @@ import { PARTITIONS } from './partition.ts';
 import { POWER_CUTS } from './power-cut.ts';
 import { ROTATION } from './rotation.ts';
 import { STOPS } from './stop.ts';
+import { WORKER_FAULTS } from './worker.ts';
 
 export const NEMESES: readonly Nemesis[] = [
-  ...[...KILLS, ...STOPS, ...PARTITIONS].map(loaded),
+  ...[...KILLS, ...STOPS, ...WORKER_FAULTS, ...PARTITIONS].map(loaded),
   ROTATION,
   ...DEGRADED_LINKS,
   loaded(DISK_FULL),

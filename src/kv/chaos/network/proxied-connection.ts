@@ -4,6 +4,7 @@
  */
 import { connect, type Socket } from 'node:net';
 import { decodeHello, HandshakeReader } from '../../../raft/index.ts';
+import { nodeOfWorker } from '../../../raft/transport/worker-id.ts';
 import { BytePipe } from './byte-pipe.ts';
 import type { Direction, LinkConditions } from './links.ts';
 
@@ -56,7 +57,7 @@ export class ProxiedConnection {
     try {
       const handshake = this.#handshake.push(chunk);
       if (handshake === null) return;
-      this.#from = decodeHello(handshake.body).node;
+      this.#from = nodeOfWorker(decodeHello(handshake.body).node);
       ({ rest } = handshake);
     } catch {
       // Not a peer handshake.

@@ -1,4 +1,4 @@
-/** Links built from in-process TCP proxies, one per host. Each node advertises its proxy's address. */
+/** Links built from in-process TCP proxies, one per peer port. Each node advertises its proxy's address. */
 import { createServer, type Server } from 'node:net';
 import type { SeededRandom } from '../../../seeded-random.ts';
 import {
@@ -16,6 +16,8 @@ export interface ProxiedHost {
   readonly proxyPort: number;
   /** The port of the node behind the proxy. */
   readonly peerPort: number;
+  /** The number of consecutive ports from each of the two. Default: 1. */
+  readonly workers?: number;
 }
 
 const HOST = '127.0.0.1';
@@ -40,7 +42,10 @@ export class ProxyLinks implements Links {
   static async open(hosts: readonly ProxiedHost[], random: SeededRandom, tap: Tap = NO_TAP): Promise<ProxyLinks> {
     const links = new ProxyLinks(random, tap);
     try {
-      for (const [index, host] of hosts.entries()) await links.#listen(index, host);
+      for (const [index, { proxyPort, peerPort, workers = 1 }] of hosts.entries()) {
+        for (let i = 0; i < workers; i++)
+          await links.#listen(index, { proxyPort: proxyPort + i, peerPort: peerPort + i });
+      }
     } catch (error) {
       await links.close();
       throw error;

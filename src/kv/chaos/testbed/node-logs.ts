@@ -8,7 +8,9 @@ const POLL_MS = 10;
 /** The fields of a log line that the harness uses. */
 export interface LogLine {
   readonly node: string;
+  readonly worker?: number;
   readonly msg: string;
+  readonly cause?: string;
   readonly event?: string;
   readonly group?: string;
   readonly leader?: string;

@@ -1,15 +1,28 @@
 /** Runs a cluster of node processes in a temporary directory. The chaos harness and the end-to-end tests build on it. */
 import { type ChildProcess, spawn } from 'node:child_process';
-import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  closeSync,
+  existsSync,
+  fstatSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
 import type { ClusterView } from '../../client/index.ts';
 import { jsonOf, type RawResponse, rawRequest } from '../support/raw-http.ts';
+import { sleep } from '../support/sleep.ts';
 import { until } from '../support/until.ts';
+import { hasEnded, signalProcess, workerPidsIn } from './worker-pids.ts';
 
 const START_ATTEMPTS = 5;
 const PROBE_MS = 2_000;
+const EXIT_POLL_MS = 5;
 /** Only ends a wait that hangs. On a busy machine, a node that restarts under load can need over 30 s. */
 export const READY_MS = 120_000;
 /** Enough for an uncaught error with its stack and properties. */
@@ -29,6 +42,8 @@ export interface ProcessClusterOptions {
   /** The directory in which the cluster creates its own. Default: the system's temporary directory. */
   readonly parent?: string;
   readonly nodes?: number;
+  /** Of each node. Its `addresses` must leave the ports after its peer address free. Default: 1. */
+  readonly workers?: number;
   readonly shards?: number;
   readonly replicas?: number;
   /** Merged into every node's configuration file. */
@@ -99,6 +114,8 @@ export const probe = (node: LocalNode, path: string): Promise<RawResponse> =>
 export class ProcessCluster {
   readonly dir: string;
   readonly #nodes: LocalNode[] = [];
+  /** The size of each node's log when it was last started. */
+  readonly #logStarts = new Map<LocalNode, number>();
   readonly #options: ProcessClusterOptions;
 
   constructor(options: ProcessClusterOptions) {
@@ -140,7 +157,7 @@ export class ProcessCluster {
   }
 
   #add(id: string, { http, peer, redis, advertisedPeer = peer }: NodeAddresses, settings: object): LocalNode {
-    const { config, secureNodes, prepare } = this.#options;
+    const { config, workers = 1, secureNodes, prepare } = this.#options;
     const urlOf = (scheme: string, address: string): string => `${scheme}${secureNodes ? 's' : ''}://${address}`;
     const node: LocalNode = {
       id,
@@ -153,7 +170,10 @@ export class ProcessCluster {
     };
     mkdirSync(node.dataDir);
     const addresses = { listen: { http, peer, redis }, advertise: { http, peer: advertisedPeer } };
-    writeFileSync(node.configFile, stringify({ id, data_dir: node.dataDir, ...addresses, ...settings, ...config }));
+    writeFileSync(
+      node.configFile,
+      stringify({ id, data_dir: node.dataDir, ...addresses, ...(workers > 1 && { workers }), ...settings, ...config }),
+    );
     this.#nodes.push(node);
     prepare?.(node);
     return node;
@@ -207,6 +227,7 @@ export class ProcessCluster {
     if (node.process !== null) throw new Error(`${node.id} is already running`);
     const { program, launch, onStart, onExit } = this.#options;
     const log = openSync(node.logFile, 'a');
+    this.#logStarts.set(node, fstatSync(log).size);
     const { main = program.main, prefix = [], environment = {}, detached = false } = launch?.(node.id) ?? {};
     const line = [...prefix, process.execPath, ...program.flags, main, 'node', '--config', node.configFile];
     const child = spawn(line[0]!, line.slice(1), {
@@ -228,7 +249,18 @@ export class ProcessCluster {
   async kill(node: LocalNode, signal: NodeJS.Signals = 'SIGKILL'): Promise<number | null> {
     const gone = this.whenExited(node);
     node.process?.kill(signal);
+    // They end by themselves, unless they are paused. Their ports and files must be free before the node starts again.
+    const workers = signal === 'SIGKILL' && node.process !== null ? [...this.workerPids(node).values()] : [];
+    for (const pid of workers) signalProcess(pid, signal);
+    while (!workers.every(hasEnded)) await sleep(EXIT_POLL_MS);
     return (await gone).code;
+  }
+
+  /** By worker, the pids that the log of the node's latest start shows. Empty if the node is one process. */
+  workerPids(node: LocalNode): Map<number, number> {
+    return workerPidsIn(
+      existsSync(node.logFile) ? readFileSync(node.logFile).toString('utf8', this.#logStarts.get(node)) : '',
+    );
   }
 
   whenExited(node: LocalNode): Promise<ExitStatus> {

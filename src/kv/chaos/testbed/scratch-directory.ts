@@ -14,11 +14,11 @@ import { InputError } from '../support/input-error.ts';
 
 /**
  * Expects the directory in `$1` and the process ids in `$pids`. Data directories and their devices are two levels down.
- * A device is thawed first, because a node that waits for it cannot exit.
+ * A device is thawed first, because a node that waits for it cannot exit. A node's workers are in its process group.
  */
 const CLEAN_UP = `
 for device in "$1"/*/*.device; do PATH="$PATH:/usr/sbin:/sbin" fsfreeze --unfreeze "$device"; done
-for pid in $pids; do kill -9 "$pid"; rm -f "/dev/shm/faketime_shm_$pid" "/dev/shm/sem.faketime_sem_$pid"; done
+for pid in $pids; do kill -9 "-$pid" "$pid"; rm -f "/dev/shm/faketime_shm_$pid" "/dev/shm/sem.faketime_sem_$pid"; done
 for data in "$1"/*/*/; do [ ! -d "$data" ] || umount -l "$data"; done
 rm -rf "$1" || { sleep 1; rm -rf "$1"; }`;
 

@@ -1,5 +1,7 @@
 /** A cluster of local processes, with the means to break their links, disks and clocks. */
 
+import { join } from 'node:path';
+import { workerIdOf } from '../../../raft/transport/worker-id.ts';
 import type { SeededRandom } from '../../../seeded-random.ts';
 import type { Journal } from '../monitor/journal.ts';
 import { PromiseCheck } from '../monitor/promise-check.ts';
@@ -11,7 +13,7 @@ import { PortRange } from '../support/ports.ts';
 import { type DiskKind, Disks } from './disks.ts';
 import { FakeClocks } from './fake-clocks.ts';
 import { HostPool } from './host-pool.ts';
-import { NodeLogs } from './node-logs.ts';
+import { type LogLine, NodeLogs } from './node-logs.ts';
 import {
   type ExitStatus,
   type LocalNode,
@@ -21,11 +23,13 @@ import {
   type Program,
 } from './process-cluster.ts';
 import type { ScratchDirectory } from './scratch-directory.ts';
+import { signalProcess } from './worker-pids.ts';
 
 export interface TestbedOptions {
   readonly program: Program;
   readonly scratch: ScratchDirectory;
   readonly nodes: number;
+  readonly workers: number;
   /** Extra hosts for node replacement. */
   readonly spareHosts: number;
   readonly shards: number;
@@ -54,6 +58,8 @@ export class Testbed {
   /** Nodes whose tables a fault has ever corrupted. A node notices a bad block only when it reads that block. */
   readonly damagedTables = new Set<string>();
   readonly snapshotLogBytes: number;
+  /** Of each node. */
+  readonly workers: number;
   readonly logs = new NodeLogs(() => this.cluster.nodes);
   /** Sees messages only if the links are proxies. */
   readonly promises: PromiseCheck;
@@ -61,6 +67,8 @@ export class Testbed {
   readonly #mutex = new Mutex();
   /** Nodes killed by the harness. */
   readonly #killed = new Set<string>();
+  /** The same for single workers. */
+  readonly #killedWorkers = new Set<string>();
   readonly #pids = new Map<string, number>();
   #links: Links | null = null;
   #hosts: HostPool | null = null;
@@ -75,6 +83,8 @@ export class Testbed {
     this.#lastNodeNumber = nodes;
     this.promises = new PromiseCheck(options.journal);
     this.logs.listen((line) => this.promises.check(line));
+    this.logs.listen((line) => line.event === 'worker_exited' && this.#onWorkerExit(line));
+    this.workers = options.workers;
     this.snapshotLogBytes = options.snapshotLogBytes;
     this.disks = disks === null ? null : new Disks(disks.kind, disks.sizeBytes);
     this.clocks = faketime === null ? null : new FakeClocks(faketime, scratch.path);
@@ -93,9 +103,9 @@ export class Testbed {
   }
 
   #createCluster(): ProcessCluster {
-    const { program, scratch, nodes, shards, replicas } = this.#options;
+    const { program, scratch, nodes, workers, shards, replicas } = this.#options;
     return new ProcessCluster({
-      ...{ program, nodes, shards, replicas },
+      ...{ program, nodes, workers, shards, replicas },
       parent: scratch.path,
       // Network namespaces have addresses beyond loopback.
       config: { insecure: true, raft: { snapshot_log_bytes: this.snapshotLogBytes } },
@@ -124,13 +134,13 @@ export class Testbed {
       this.#links = links;
       return links.hosts();
     }
-    const ports = await PORTS.freePorts(count * 4);
-    const places = Array.from({ length: count }, (_, i) => ({
-      http: ports[4 * i]!,
-      peerPort: ports[4 * i + 1]!,
-      proxyPort: ports[4 * i + 2]!,
-      redis: ports[4 * i + 3]!,
-    }));
+    const { workers } = this;
+    const span = 2 + 2 * workers;
+    const [first] = await PORTS.freePorts(count * span);
+    const places = Array.from({ length: count }, (_, i) => {
+      const http = first! + span * i;
+      return { http, redis: http + 1, peerPort: http + 2, proxyPort: http + 2 + workers, workers };
+    });
     this.#links = await ProxyLinks.open(places, this.#options.random.fork('links'), (from) => this.promises.tap(from));
     return places.map(({ http, peerPort, proxyPort, redis }) => ({
       http: `127.0.0.1:${http}`,
@@ -168,6 +178,14 @@ export class Testbed {
     else this.#options.journal.crash(how);
   }
 
+  /** The supervisor restarts the worker, which would hide a crash. */
+  #onWorkerExit({ node, worker, cause }: LogLine): void {
+    if (this.#killedWorkers.delete(workerIdOf(node, worker!))) return;
+    const how = `worker ${worker} of ${node} exited (${cause})`;
+    if (this.damaged.has(node)) this.#options.journal.noteSilently(`after the damage to its files, ${how}`);
+    else this.#options.journal.crash(how);
+  }
+
   get cluster(): ProcessCluster {
     if (this.#cluster === null) throw new Error('invariant: the cluster has been started');
     return this.#cluster;
@@ -202,8 +220,8 @@ export class Testbed {
     return this.cluster.nodes.find((node) => node.id === id);
   }
 
-  dataDir(id: string): string {
-    return this.cluster.node(id).dataDir;
+  dataDir(id: string, worker = 1): string {
+    return join(this.cluster.node(id).dataDir, worker === 1 ? '' : `workers/${worker}`);
   }
 
   endpointOf(id: string): string {
@@ -227,13 +245,31 @@ export class Testbed {
     this.cluster.startNode(node);
   }
 
-  pause(id: string): void {
-    this.#node(id)?.process?.kill('SIGSTOP');
+  pause(id: string, worker?: number): void {
+    this.#signal(id, worker, 'SIGSTOP');
   }
 
-  resume(id: string): void {
+  resume(id: string, worker?: number): void {
     this.resumedMs.set(id, this.#options.journal.now());
-    this.#node(id)?.process?.kill('SIGCONT');
+    this.#signal(id, worker, 'SIGCONT');
+  }
+
+  /** Its supervisor starts it again. Returns false if it was not running. */
+  killWorker(id: string, worker: number): boolean {
+    if (!this.#signal(id, worker, 'SIGKILL')) return false;
+    this.#killedWorkers.add(workerIdOf(id, worker));
+    // What it has promised so far is due when it resumes. A promise that is still in transit is checked at a later start.
+    this.logs.poll();
+    this.promises.beforeRestart(id, this.damaged.has(id));
+    return true;
+  }
+
+  /** Without `worker`, signals all processes of the node, which has a process group of its own. */
+  #signal(id: string, worker: number | undefined, signal: NodeJS.Signals): boolean {
+    const node = this.#node(id);
+    if (node?.process?.pid === undefined) return false;
+    const pid = worker === undefined ? -node.process.pid : this.cluster.workerPids(node).get(worker);
+    return pid !== undefined && signalProcess(pid, signal);
   }
 
   /** Starts a node with a new ID on the vacant host and has it join. */

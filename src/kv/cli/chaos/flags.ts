@@ -12,6 +12,7 @@ export const RUN_OPTIONS = localOptions({
   limit: valueOption('Time allowed for every shard to recover after a fault (default: 30s)'),
   keys: valueOption('Keys to load first, so that moves have data to copy (default: 5000)'),
   nodes: valueOption('Nodes of the local cluster (default: 3)'),
+  workers: valueOption('Workers of each of its nodes (default: 1)'),
   shards: valueOption('Its initial shards (default: 3)'),
   replicas: valueOption('Its replicas per shard (default: 3)'),
   network: {

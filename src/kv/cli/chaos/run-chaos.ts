@@ -18,7 +18,7 @@ const DAY_MS = 86_400_000;
 const MAX_KEYS = 1_000_000;
 /** The duration of a run that has no list of faults to work through. */
 const TIME_MS_DEFAULT = 60_000;
-const LOCAL_FLAGS = ['nodes', 'shards', 'replicas', 'network'] as const;
+const LOCAL_FLAGS = ['nodes', 'workers', 'shards', 'replicas', 'network'] as const;
 
 /** Only the flag selects an existing cluster. QUORATE_ENDPOINTS may be left over from other work, and name production. */
 const hasEndpointsFlag = (): boolean => process.argv.some((arg) => /^--endpoints(=|$)/.test(arg));
@@ -61,7 +61,8 @@ function clusterOf(args: ChaosArgs): chaos.ChaosOptions['cluster'] {
   const nodes = parseInteger('--nodes', args.nodes ?? '3', 3, 9);
   const replicas = parseInteger('--replicas', args.replicas ?? '3', 3, Math.min(7, nodes));
   const shards = parseInteger('--shards', args.shards ?? '3', 1, 16);
-  return { kind: 'local', nodes, replicas, shards, network: args.network ?? 'auto' };
+  const workers = parseInteger('--workers', args.workers ?? '1', 1, 8);
+  return { kind: 'local', nodes, workers, replicas, shards, network: args.network ?? 'auto' };
 }
 
 function optionsOf(args: ChaosArgs): chaos.ChaosOptions {
