@@ -15,7 +15,9 @@ const CONNECT_MS = 500;
 const SETTLE_MS = 500;
 
 /** With as many clients as the other workloads have, one transaction would take most of a round. */
-const clientsPerNode = (workload: Job['workload']): number => (workload.startsWith('txn') ? CLIENTS / 4 : CLIENTS);
+const clientsPerNode = ({ workload }: Load): number => (workload.startsWith('txn') ? CLIENTS / 4 : CLIENTS);
+
+export type Load = Pick<Job, 'workload' | 'library'>;
 
 export interface Setup {
   readonly quotas: CpuQuotas;
@@ -36,7 +38,7 @@ export async function quotaUsed({ pids }: System, { quota, durationMs }: Setup):
   return (await cpuShares(pids, durationMs)).reduce((sum, share) => sum + share) / pids.length / quota;
 }
 
-async function measureRound(system: System, workload: Job['workload'], setup: Setup): Promise<Round> {
+async function measureRound(system: System, load: Load, setup: Setup): Promise<Round> {
   const { quotas, quota, durationMs } = setup;
   const { name, pids } = system;
   const limit = async (): Promise<number> => {
@@ -46,31 +48,31 @@ async function measureRound(system: System, workload: Job['workload'], setup: Se
     return quotaUsed(system, setup).finally(() => quotas.set(pids, null));
   };
   const job = {
-    workload,
+    ...load,
     durationMs,
     warmupMs: CONNECT_MS + SETTLE_MS,
-    clients: clientsPerNode(workload) * pids.length,
+    clients: clientsPerNode(load) * pids.length,
   };
   const [result, used] = await Promise.all([system.run(job), limit()]);
-  printLoad(`${workload}, ${name}, ${figure(100 * used)}% used`, result);
+  printLoad(`${load.workload}, ${name}, ${figure(100 * used)}% used`, result);
   return { perSecond: result.perSecond, used };
 }
 
 /** Returns the rounds of each system. Makes the process exit with 1 if a request fails. */
-export async function measure(systems: readonly System[], workload: Job['workload'], setup: Setup): Promise<Round[][]> {
+export async function measure(systems: readonly System[], load: Load, setup: Setup): Promise<Round[][]> {
   for (const system of systems) {
     // The warm-up has no quota, under which V8 would take minutes to compile the code. A short round comes first, because
     // a quota makes requests queue in new places. V8 would discard the compiled code when that first happens.
     const { name, pids, run } = system;
-    await measureRound({ ...system, name: `${name}, warm-up` }, workload, { ...setup, durationMs: 2 * SETTLE_MS });
+    await measureRound({ ...system, name: `${name}, warm-up` }, load, { ...setup, durationMs: 2 * SETTLE_MS });
     // etcd is compiled ahead of time.
     if (name === 'etcd') continue;
-    const job = { workload, durationMs: setup.durationMs, clients: clientsPerNode(workload) * pids.length };
+    const job = { ...load, durationMs: setup.durationMs, clients: clientsPerNode(load) * pids.length };
     await warmUp(async () => {
       const result = await run(job);
-      printLoad(`${workload}, ${name}, warm-up`, result);
+      printLoad(`${load.workload}, ${name}, warm-up`, result);
       return result.perSecond;
     });
   }
-  return alternate(systems, setup.rounds, (system) => measureRound(system, workload, setup));
+  return alternate(systems, setup.rounds, (system) => measureRound(system, load, setup));
 }

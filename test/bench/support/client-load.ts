@@ -12,11 +12,11 @@ export async function runClientLoad(
   endpoints: readonly string[],
   call: (client: QuorateClient) => Promise<unknown>,
   durationMs: number,
-  { checkout = CHECKOUT, callers = CALLERS, clients = 1 } = {},
+  { checkout = CHECKOUT, callers = CALLERS, clients = 1, warmupMs = WARMUP_MS } = {},
 ): Promise<LoadResult & { readonly cpuUs: number }> {
   const built = await import(pathToFileURL(resolve(checkout, 'dist/kv/client/index.js')).href);
   const instances = Array.from({ length: clients }, (): QuorateClient => new built.QuorateClient({ endpoints }));
-  const [latencies, before, fromMs] = [new Latencies(), process.cpuUsage(), performance.now() + WARMUP_MS];
+  const [latencies, before, fromMs] = [new Latencies(), process.cpuUsage(), performance.now() + warmupMs];
   let [calls, errors] = [0, 0];
   const caller = async (client: QuorateClient): Promise<void> => {
     for (let sentMs = performance.now(); sentMs < fromMs + durationMs; sentMs = performance.now(), calls++) {
