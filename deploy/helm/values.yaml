@@ -12,12 +12,15 @@ image:
 replicaCount: 3
 # The ordinal of the first pod. Only for installations whose first pods were removed permanently. Never lower it.
 firstOrdinal: 0
+# The processes in each pod. Request two CPUs and at least 640Mi in `resources` for each. `auto` counts the cores of the
+# Kubernetes node, so use it only for pods that have a node to themselves. See docs/operators/operations.md.
+workers: 1
 
 # These shape a new cluster and must not be changed afterwards.
 bootstrap:
   # How many of the pods create the cluster. The others join it.
   members: 3
-  # Default: one for every three pods.
+  # Default: one for every three workers.
   shards: null
   # Replicas per shard.
   replicas: 3

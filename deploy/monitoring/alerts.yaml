@@ -1,4 +1,5 @@
 # Prometheus alert rules for Quorate; see docs/operators/monitoring.md. The labels `job` and `namespace` identify a cluster.
+# Alerts are about nodes, so the rules combine the series of a node's workers.
 groups:
   - name: quorate-availability
     rules:
@@ -9,6 +10,14 @@ groups:
         annotations:
           summary: "No node receives heartbeats from {{ $labels.peer }}."
           runbook_url: docs/runbooks/alerts.md#quoratenodedown
+      - alert: QuorateWorkerDown
+        # A worker that keeps crashing is up in between.
+        expr: min without (worker) (avg_over_time(quorate_worker_up[5m])) < 0.8
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A worker of {{ $labels.node }} keeps crashing, or does not respond."
+          runbook_url: docs/runbooks/alerts.md#quorateworkerdown
       - alert: QuorateLinkDown
         expr: quorate_peer_up == 0 and on (job, namespace, peer) quorate_peer_up == 1
         for: 2m
@@ -17,7 +26,7 @@ groups:
           summary: "{{ $labels.node }} receives no heartbeats from {{ $labels.peer }}, but other nodes do."
           runbook_url: docs/runbooks/alerts.md#quoratelinkdown
       - alert: QuorateScrapeFailing
-        expr: up{job=~".*quorate.*"} == 0 or quorate_metrics_unreadable > 0
+        expr: up{job=~".*quorate.*"} == 0 or max without (worker) (quorate_metrics_unreadable) > 0
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -60,7 +69,7 @@ groups:
           summary: "The failure of one more node may stop a shard or the controller."
           runbook_url: docs/runbooks/alerts.md#quoratenofailuretolerated
       - alert: QuorateNodeNotReady
-        expr: quorate_ready == 0
+        expr: min without (worker) (quorate_ready) == 0
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -69,8 +78,8 @@ groups:
       - alert: QuorateNodeDegraded
         # A node exits soon after its disk stalls, so one sample must be enough.
         expr: |-
-          max_over_time(quorate_degraded{cause="disk_stalled"}[5m]) == 1
-            or avg_over_time(quorate_degraded{cause!="replica_failed"}[2m]) > 0.5
+          max without (worker) (max_over_time(quorate_degraded{cause="disk_stalled"}[5m])) == 1
+            or max without (worker) (avg_over_time(quorate_degraded{cause!="replica_failed"}[2m])) > 0.5
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.node }} does not keep up: {{ $labels.cause }}."
@@ -184,14 +193,14 @@ groups:
           summary: "The cluster could not rebuild the replicas of a lost node."
           runbook_url: docs/runbooks/alerts.md#quoratenosparecapacity
       - alert: QuorateDiskFull
-        expr: quorate_disk_low == 1
+        expr: max without (worker) (quorate_disk_low) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.node }} has too little disk space for new data."
           runbook_url: docs/runbooks/alerts.md#quoratediskfull
       - alert: QuorateReplicaAwaitsSpace
-        expr: quorate_replicas_awaiting_space > 0
+        expr: sum without (worker) (quorate_replicas_awaiting_space) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -208,14 +217,14 @@ groups:
           summary: "Over 1% of fsyncs on {{ $labels.node }} take more than 250 ms."
           runbook_url: docs/runbooks/alerts.md#quorateslowdisk
       - alert: QuorateEventLoopSaturated
-        expr: rate(quorate_event_loop_busy_seconds_total[5m]) > 0.9
+        expr: max without (worker) (rate(quorate_event_loop_busy_seconds_total[5m])) > 0.9
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "The event loop of {{ $labels.node }} is over 90% busy."
+          summary: "An event loop of {{ $labels.node }} is over 90% busy."
           runbook_url: docs/runbooks/alerts.md#quorateeventloopsaturated
       - alert: QuorateConnectionsNearLimit
-        expr: quorate_budget_used{resource="connections"} / quorate_budget_limit > 0.8
+        expr: max without (worker) (quorate_budget_used{resource="connections"} / quorate_budget_limit) > 0.8
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -245,7 +254,7 @@ groups:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.node }} expires within 14 days."
           runbook_url: docs/runbooks/alerts.md#quoratecertificateexpiring
       - alert: QuorateCertificateReloadFailed
-        expr: increase(quorate_tls_reload_failures_total[1h]) > 0
+        expr: max without (worker) (increase(quorate_tls_reload_failures_total[1h])) > 0
         for: 1m
         labels: { severity: warning }
         annotations:

@@ -27,6 +27,10 @@ const INPUTS: Record<string, Input[]> = {
     ['quorate_peer_up{node="n1",peer="n3"}', 0],
     ['quorate_peer_up{node="n2",peer="n3"}', 1, 0],
   ],
+  QuorateWorkerDown: [
+    ['quorate_worker_up{node="n1",worker="1"}', 1],
+    ['quorate_worker_up{node="n1",worker="2"}', 1, 0],
+  ],
   QuorateLinkDown: [
     ['quorate_peer_up{node="n1",peer="n3"}', 0],
     ['quorate_peer_up{node="n2",peer="n3"}', 0, 1],
@@ -51,7 +55,10 @@ const INPUTS: Record<string, Input[]> = {
     ['quorate_tolerated_failures{domain="nodes"}', 1, 0],
     ['quorate_tolerated_failures{domain="zones"}', 0],
   ],
-  QuorateNodeNotReady: [['quorate_ready', 1, 0]],
+  QuorateNodeNotReady: [
+    ['quorate_ready{node="n1",worker="1"}', 1, 0],
+    ['quorate_ready{node="n1",worker="2"}', 1, 0],
+  ],
   QuorateNodeDegraded: [['quorate_degraded{cause="lagging"}', 0, 1]],
   QuorateRequestErrors: [
     ['quorate_http_requests_total{operation="get",status="404"}', '0+100'],

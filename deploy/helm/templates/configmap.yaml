@@ -20,6 +20,7 @@ auth:
 {{- end }}
 
 {{- $first := int .Values.firstOrdinal }}
+{{- $workers := .Values.workers | default 1 | toString }}
 {{- $seeds := dict }}
 {{- range until (int .Values.bootstrap.members) }}
   {{- $pod := printf "%s-%d" (include "quorate.name" $) (add $first .) }}
@@ -38,7 +39,10 @@ data:
     bootstrap:
       nodes:
         {{- toYaml $seeds | nindent 8 }}
-      shards: {{ .Values.bootstrap.shards | default (div .Values.replicaCount 3) }}
+      {{- /* Only the pods know what `auto` stands for. */}}
+      {{- if or .Values.bootstrap.shards (ne $workers "auto") }}
+      shards: {{ .Values.bootstrap.shards | default (div (mul .Values.replicaCount $workers) 3 | min 1024) }}
+      {{- end }}
       replicas: {{ .Values.bootstrap.replicas }}
       auto_join: true
       auto_replace: {{ .Values.bootstrap.autoReplace }}

@@ -127,6 +127,9 @@ spec:
             - { name: QUORATE_ADVERTISE_PEER, value: "{{ $podHost }}:7101" }
             - { name: QUORATE_LABELS, value: "host=$(HOST_NAME),zone=$(ZONE)" }
             # Not in the ConfigMap: during an upgrade, pods of the previous version read it and reject unknown settings.
+            {{- if ne (.Values.workers | default 1 | toString) "1" }}
+            - { name: QUORATE_WORKERS, value: "{{ .Values.workers }}" }
+            {{- end }}
             {{- if not (hasKey $shutdown "grace_ms") }}
             - { name: QUORATE_SHUTDOWN_GRACE_MS, value: "{{ sub $graceSeconds $preStopSeconds | mul 1000 }}" }
             {{- end }}

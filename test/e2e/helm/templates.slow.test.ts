@@ -30,6 +30,8 @@ test.each([
   [{ replicas: 5 }, 'replicas'],
   [{ replicaCount: 2 }, 'replicaCount'],
   [{ config: { join: [] } }, 'join'],
+  [{ config: { workers: 2 } }, 'workers'],
+  [{ workers: 0 }, 'workers'],
   [{ bootstrap: { members: 5 } }, 'replicaCount: must be at least bootstrap.members'],
   [{ bootstrap: { replicas: 5 } }, 'bootstrap.replicas: must be at most'],
   [{ backup: { enabled: true } }, 'set either target or claimName'],
@@ -48,8 +50,19 @@ test.each([
   [{ replicaCount: 5 }, 1],
   [{ replicaCount: 9 }, 3],
   [{ bootstrap: { shards: 4 } }, 4],
-])('starts %j with %i shards', (values, shards) => {
+  [{ replicaCount: 4, workers: 6 }, 8],
+  [{ workers: 'auto' }, undefined],
+  [{ workers: null }, 1],
+])('starts %j with %s shards', (values, shards) => {
   expect(parse(find(render(values), 'ConfigMap').data['node.yaml']!).bootstrap.shards).toBe(shards);
+});
+
+test('passes workers in a variable, which pods of the previous version do not see', () => {
+  const variables = (values: object) =>
+    podOf(values).spec.containers[0]!.env.filter(({ name }) => name.includes('WORKERS'));
+  expect(variables({})).toEqual([]);
+  for (const workers of [4, 'auto'])
+    expect(variables({ workers })).toEqual([{ name: 'QUORATE_WORKERS', value: `${workers}` }]);
 });
 
 test('serves the Redis protocol unless it is turned off', () => {

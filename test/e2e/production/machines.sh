@@ -35,11 +35,12 @@ on() { "$MACHINES/bin/ssh" "root@$1" "$2"; }
 
 create $ADMIN
 on $ADMIN "ip link add lan type bridge && ip address add $ADMIN/24 dev lan && ip link set lan up"
-for i in 1 2 3; do
+# The fourth host is added to the cluster after the guide.
+for i in 1 2 3 4; do
   create 10.0.0.$i
   on $ADMIN "ip link add to$i type veth peer name eth0 netns $(cat "$MACHINES/10.0.0.$i/pid") && ip link set to$i master lan up"
   on 10.0.0.$i "ip address add 10.0.0.$i/24 dev eth0 && ip link set eth0 up"
 done
 cp -r "$1/release" "$MACHINES/$ADMIN/root/quorate"
 cp "$1/guide.sh" "$MACHINES/"
-on $ADMIN "timeout 220 bash -eo pipefail $MACHINES/guide.sh"
+on $ADMIN "timeout 500 bash -eo pipefail $MACHINES/guide.sh"
