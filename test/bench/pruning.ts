@@ -36,17 +36,18 @@ const periodMs = flags.seconds * 1000;
 if (flags.etcd && !buildGenerator()) throw new Error('the load generator for etcd needs Go');
 const startMs = performance.now();
 
-/** Prints a line for each period from `first` on. */
-async function report(name: string, pids: readonly number[], first: number): Promise<void> {
-  const writes = flags.rate * flags.seconds;
+/**
+ * Prints a line for each period from `first` on.
+ * @param written returns the number of writes so far. A busy machine may not keep up the rate.
+ */
+async function report(name: string, pids: readonly number[], first: number, written: () => number): Promise<void> {
   for (let period = first; period < flags.periods; period++) {
     const [cpuMs, bytes] = [counting(pids, cpuTimeMs), counting(pids, (pid) => ioOf(pid).writtenBytes)];
+    const before = written();
     await sleep(Math.max(0, startMs + (period + 1) * periodMs - performance.now()));
-    print(
-      `${name}, period ${period + 1}`,
-      `${figure((1000 * cpuMs()) / writes)} µs`,
-      `${figure(bytes() / writes)} bytes`,
-    );
+    const writes = written() - before;
+    const costs = [`${figure((1000 * cpuMs()) / writes)} µs`, `${figure(bytes() / writes)} bytes`];
+    print(`${name}, period ${period + 1}`, `${figure(writes)} writes`, ...costs);
   }
 }
 
@@ -55,10 +56,12 @@ const remainingMs = (): number => startMs + flags.periods * periodMs - performan
 async function runQuorate(name: string, checkout: string, first = 0): Promise<void> {
   await sleep(first * periodMs);
   await withCluster({ shards: 1, ...buildIn(checkout) }, async ({ nodes }, client) => {
-    const reported = report(name, nodes.map(pidOf), first);
+    let writes = 0;
+    const reported = report(name, nodes.map(pidOf), first, () => writes);
     for (let dueMs = performance.now(); remainingMs() > 0; dueMs += (1000 * BURST) / flags.rate) {
       await sleep(Math.max(0, dueMs - performance.now()));
       await Promise.all(Array.from({ length: BURST }, () => client.put(randomKey(flags.keys), randomValue())));
+      writes += BURST;
     }
     await reported;
   });
@@ -73,7 +76,8 @@ const runEtcd = (etcd: Etcd): Promise<unknown> =>
       clients: 4,
       durationMs: Math.ceil(remainingMs()),
     } as const;
-    await Promise.all([run(job), report('etcd', pids, 0)]);
+    const [{ errors }] = await Promise.all([run(job), report('etcd', pids, 0, () => (flags.rate * performance.now()) / 1000)]);
+    if (errors > 0) throw new Error(`${errors} requests to etcd failed`);
   });
 
 console.log(`${MACHINE}; per write, on three nodes. The first period of each cluster includes its start.`);

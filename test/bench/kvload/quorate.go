@@ -105,8 +105,15 @@ type keyOp struct {
 func putBatch(isKeyed bool) operation {
 	return func(s store, index, keys int) error {
 		q, isQuorate := s.(*quorate)
+		if !isQuorate && isKeyed {
+			return errors.New("idempotency keys need Quorate's HTTP API")
+		}
 		if !isQuorate {
-			return errors.New("batches need Quorate's HTTP API")
+			values := make(map[string]string, batchKeys)
+			for i := range batchKeys {
+				values[keyAt((index+i)%keys)] = randomValue()
+			}
+			return s.putAll(values)
 		}
 		ops := make([]keyOp, batchKeys)
 		for i := range ops {

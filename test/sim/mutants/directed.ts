@@ -162,6 +162,14 @@ export const DIRECTED_MUTANTS: readonly TestedMutant[] = [
     test: ['test/kv/cluster/membership/replica-reconciler.test.ts', 'a shard that is split off blank'],
   },
   {
+    name: 'lost-batch-resent',
+    property: 'a batch resends only operations that were rejected or have an idempotency key',
+    file: 'src/kv/data/routing/operation.ts',
+    find: 'return request.isIdempotent;',
+    replace: 'return true;',
+    test: ['test/integration/routing/batch.test.ts', 'resends only keyed operations after a lost reply'],
+  },
+  {
     name: 'pack-revived-by-return',
     property: 'a packed record of a slot that has left does not count again when the slot returns',
     file: 'src/kv/storage/store/state/store-state.ts',

@@ -172,20 +172,12 @@ export const SIMULATED_MUTANTS: readonly SimulatedMutant[] = [
 
   // Batches and session reads
   {
-    name: 'lost-batch-resent',
-    property: 'a batch resends only operations that were rejected or have an idempotency key',
-    file: 'src/kv/data/routing/operation.ts',
-    find: 'return request.isIdempotent;',
-    replace: 'return true;',
-    faults: ['loss', 'reset'],
-    seconds: 30,
-  },
-  {
     name: 'pack-left-behind-in-move',
     property: 'the idempotency records in a pack move with their slots',
     file: 'src/kv/storage/store/migration/record-export.ts',
     find: ', ...packRanges(state, slots)',
     replace: '',
+    caughtBy: 'digests differ after a copy',
     faults: ['slot_moves'],
   },
   {

@@ -128,11 +128,14 @@ export function headFault(key: Uint8Array, row: Buffer, cutBytes?: number): stri
   return null;
 }
 
-/** Describes the corruption in the value of a record whose header is intact, or returns null. */
-export const valueFault = (row: Buffer): string | null =>
-  row.readUInt32LE(VALUE_CRC_AT) === crc32cOf(row, valueStart(row), row.length)
-    ? null
-    : 'checksum of the value does not match';
+/**
+ * Describes the corruption in the value of a record whose header is intact, or returns null.
+ * @param value saves making a view of the value, if the caller has one
+ */
+export function valueFault(row: Buffer, value?: Buffer): string | null {
+  const crc = value ? crc32cOf(value, 0, value.length) : crc32cOf(row, valueStart(row), row.length);
+  return row.readUInt32LE(VALUE_CRC_AT) === crc ? null : 'checksum of the value does not match';
+}
 
 /** Like `headFault`, but also verifies the value. */
 export const recordFault = (key: Uint8Array, row: Buffer): string | null => headFault(key, row) ?? valueFault(row);

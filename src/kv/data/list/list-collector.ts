@@ -276,10 +276,9 @@ function likelyShare(keys: number, slots: SlotRanges): number {
   return Math.ceil(keys * share + 3 * Math.sqrt(keys * share * (1 - share))) + 3;
 }
 
-function withTimeLeft(items: readonly ListItem[], nowMs: number): TimedItem[] {
-  // Copying the fields with a spread would take several times as long.
-  return items.map(({ key, value, contentType, revision, version, expiresMs, lease, stamp }) => {
-    const expiresInMs = expiresMs === 0 ? null : Math.max(1, expiresMs - nowMs);
-    return { key, value, contentType, revision, version, expiresMs, lease, stamp, expiresInMs };
-  });
+/** Changes the items in place, because copying them is a large part of a list's cost. */
+function withTimeLeft(items: readonly ListItem[], nowMs: number): readonly TimedItem[] {
+  for (const item of items as readonly (ListItem & { expiresInMs: number | null })[])
+    item.expiresInMs = item.expiresMs === 0 ? null : Math.max(1, item.expiresMs - nowMs);
+  return items as readonly TimedItem[];
 }

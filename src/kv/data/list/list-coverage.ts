@@ -2,7 +2,9 @@
  * Merges the pages of several shards into one list page. Each slot's keys come from exactly one shard that served the
  * slot when it was read, so a key appears exactly once even while its slot migrates.
  */
+
 import { compareBytes } from '../../../raft/byte-reader.ts';
+import { countWhile } from '../../../raft/sorted-rows.ts';
 import {
   ALL_SLOTS,
   containsSlot,
@@ -127,18 +129,24 @@ export class ListCoverage<Item extends ListItem = ListItem, Source = void> {
   #mergeUpTo(limiting: readonly CoveredPart<Item, Source>[], limit: number, maxBytes: number): MergedPage<Item> {
     let bound: Buffer | null = null;
     for (const { next } of limiting) if (next !== null && this.isBefore(next, bound)) bound = next;
-    const all: Item[] = [];
-    for (const { items } of this.#parts) for (const item of items) if (this.isBefore(item.key, bound)) all.push(item);
+    const runs = this.#parts.map(({ items }) =>
+      items.slice(
+        0,
+        countWhile(items, ({ key }) => this.isBefore(key, bound)),
+      ),
+    );
     const direction = this.#reverse ? -1 : 1;
-    if (this.#parts.length > 1) all.sort((a, b) => direction * compareBytes(a.key, b.key));
-    const items: Item[] = [];
+    const all =
+      runs.length === 1
+        ? runs[0]!
+        : ([] as Item[]).concat(...runs).sort((a, b) => direction * compareBytes(a.key, b.key));
     let bytes = 0;
-    for (const item of all) {
-      bytes += item.key.length + item.value.length;
-      const isFull = items.length === limit || (items.length > 0 && bytes > maxBytes);
-      if (isFull) return { items, next: boundBefore(item.key, this.#reverse) };
-      items.push(item);
-    }
-    return { items, next: bound };
+    const count = all.findIndex(({ key, value }, i) => {
+      bytes += key.length + value.length;
+      return i === limit || (i > 0 && bytes > maxBytes);
+    });
+    return count < 0
+      ? { items: all, next: bound }
+      : { items: all.slice(0, count), next: boundBefore(all[count]!.key, this.#reverse) };
   }
 }

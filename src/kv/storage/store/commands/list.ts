@@ -205,8 +205,8 @@ export function isVisible({ served, clockMs, locked }: View, key: Buffer, row: B
 
 /** The head of the row must have been verified. */
 function listItem(key: Buffer, row: Buffer, keysOnly: boolean): ListItem {
-  const fault = keysOnly ? null : valueFault(row);
-  if (fault !== null) throw new CorruptStateError(fault);
   const { value, contentType, revision, version, expiresMs, lease, stamp } = decodeRecord(row);
+  const fault = keysOnly ? null : valueFault(row, value);
+  if (fault !== null) throw new CorruptStateError(fault);
   return { key, value: keysOnly ? NO_VALUE : value, contentType, revision, version, expiresMs, lease, stamp };
 }

@@ -97,7 +97,8 @@ export class History {
   append(event: NewEvent): void {
     // Readers take a row as complete up to its last entry, and would skip a later event of that entry.
     if (this.#entryIndex <= (this.#newest?.last ?? -1)) throw new Error('invariant: an event precedes the newest row');
-    this.#pending ??= new ByteWriter();
+    // Rows tend to be of similar size, and growing the buffer step by step would copy each event several times.
+    this.#pending ??= new ByteWriter(Math.min(2 * ROW_BYTES, 2 * (this.#newest?.events.length ?? 128)));
     writeEvent(this.#pending, this.#entryIndex, event);
     this.#lastEventIndex = this.#entryIndex;
   }
