@@ -76,7 +76,10 @@ const runEtcd = (etcd: Etcd): Promise<unknown> =>
       clients: 4,
       durationMs: Math.ceil(remainingMs()),
     } as const;
-    const [{ errors }] = await Promise.all([run(job), report('etcd', pids, 0, () => (flags.rate * performance.now()) / 1000)]);
+    const [{ errors }] = await Promise.all([
+      run(job),
+      report('etcd', pids, 0, () => (flags.rate * performance.now()) / 1000),
+    ]);
     if (errors > 0) throw new Error(`${errors} requests to etcd failed`);
   });
 

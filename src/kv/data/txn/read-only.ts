@@ -111,12 +111,17 @@ interface Setback {
   readonly retry?: { readonly conflicts: Conflict[]; readonly shards: GroupId[] };
 }
 
+/** What a read covers. */
+interface Plan {
+  /** Divides the keys by their current shards. */
+  divide(): Slice[];
+  /** See `miscountedSlot`. Call it once all slices have been read. Only a read with ranges needs it. */
+  miscounted?(): number | null;
+}
+
 /** The state of one read across its rounds. */
 interface Reading {
-  /** Divides the keys by their current shards. */
-  readonly plan: () => Slice[];
-  /** See `miscountedSlot`. Call it once all slices have been read. */
-  readonly miscounted: () => number | null;
+  readonly plan: Plan;
   slices: Slice[];
   /**
    * The slices that have been read and are not known to have changed. A round only confirms these, and reads the
@@ -133,7 +138,7 @@ interface Reading {
    */
   readonly expiredByMs: number;
   /** The reads of the previous round, if their confirmation found no write or lock, but only keys that have expired. */
-  unchanged: readonly Read[] | null;
+  unchanged?: readonly Read[] | undefined;
 }
 
 function selectionOf(slices: readonly Slice[]): Selection {
@@ -147,7 +152,10 @@ function confirmationOf({ slice, node, index, tallied }: Read) {
   return { shard: slice.shard, node, index, selection: selectionOf([slice]), slots };
 }
 
-const miscountedIn = (txn: TxnPart, parts: Parts) => () => miscountedSlot(txn, [...parts.values()]);
+const planOf = (txn: TxnPart, parts: Parts, divide: Plan['divide']): Plan => ({
+  divide,
+  miscounted: () => miscountedSlot(txn, [...parts.values()]),
+});
 
 const expiresBy = ({ expiresMs }: Read, timeMs: number): boolean => expiresMs !== 0 && expiresMs <= timeMs;
 
@@ -176,7 +184,8 @@ export class ReadOnlyTransactions {
     const deadline = new Deadline(this.#snapshots.options.clock, context.timeoutMs, context.isCancelled);
     const txn = { ...request, idempotency: null, startedMs: 0 };
     const parts: Parts = new Map();
-    const error = await this.#read(context, () => this.#planParts(txn, parts), deadline, miscountedIn(txn, parts));
+    const plan = planOf(txn, parts, () => this.#planParts(txn, parts));
+    const error = await this.#read(context, deadline, plan);
     if (error !== null) return { kind: 'failed', error };
     const result = conclude(txn, [...parts.values()], []);
     // Without writes, the only possible failure is that the values exceed `MAX_TXN_RESULT_BYTES`.
@@ -211,9 +220,8 @@ export class ReadOnlyTransactions {
       tooLarge: `${branch}: the values read exceed ${this.#maxBytes} bytes (limits.read_bytes)`,
     };
     const parts: Parts = new Map();
-    const plan = () => [...this.#planParts({ ...txn, success: [], failure: [] }, parts), ...this.#planKeys(keys)];
-    const error =
-      (await txn.beforeLargeRead?.()) ?? (await this.#read(context, plan, deadline, miscountedIn(txn, parts)));
+    const divide = () => [...this.#planParts({ ...txn, success: [], failure: [] }, parts), ...this.#planKeys(keys)];
+    const error = (await txn.beforeLargeRead?.()) ?? (await this.#read(context, deadline, planOf(txn, parts, divide)));
     if (error !== null) return { kind: 'failed', error };
     if (allHold(txn, [...parts.values()]) === succeeded)
       return { kind: 'transacted', succeeded, results: names.map((name) => outcomes.get(name)!) };
@@ -224,7 +232,7 @@ export class ReadOnlyTransactions {
   /** See `KvService.readKeys`. */
   readKeys(request: ReadKeysRequest, context: RequestContext): Promise<ApiError | null> {
     const deadline = new Deadline(this.#snapshots.options.clock, context.timeoutMs, context.isCancelled);
-    return this.#read(context, () => this.#planKeys(request), deadline);
+    return this.#read(context, deadline, { divide: () => this.#planKeys(request) });
   }
 
   /** Returns one slice for each shard of the transaction. The slices store their results in `parts`. */
@@ -311,30 +319,13 @@ export class ReadOnlyTransactions {
    * Runs rounds until the results that the slices have accepted were true at one instant, and then resolves to null.
    * Resolves to an error if that is impossible, or if the time is up.
    */
-  async #read(
-    context: RequestContext,
-    plan: Reading['plan'],
-    deadline: Deadline,
-    miscounted: Reading['miscounted'] = () => null,
-  ): Promise<ApiError | null> {
+  async #read(context: RequestContext, deadline: Deadline, plan: Plan): Promise<ApiError | null> {
     const { options } = this.#snapshots;
     const { clusterClock, maps } = options;
     const retry = new Retry(options, deadline, RETRY, context.span);
     const snapshot = new SnapshotRead(this.#snapshots, deadline, retry);
     const expiredByMs = clusterClock.isSynced ? clusterClock.nowMs() : 0;
-    const [slices, kept, unchanged] = [[], new Map(), null];
-    const reading: Reading = {
-      plan,
-      miscounted,
-      slices,
-      kept,
-      context,
-      deadline,
-      retry,
-      snapshot,
-      expiredByMs,
-      unchanged,
-    };
+    const reading: Reading = { plan, slices: [], kept: new Map(), context, deadline, retry, snapshot, expiredByMs };
     let error: ApiError | undefined;
     try {
       for (let hasTime = true; hasTime;) {
@@ -365,7 +356,7 @@ export class ReadOnlyTransactions {
     const { options } = this.#snapshots;
     const { context, snapshot, kept } = reading;
     if (options.maps.map === null) return { error: unavailableError(options, [], context.timeoutMs)! };
-    if (kept.size === 0) reading.slices = reading.plan();
+    if (kept.size === 0) reading.slices = reading.plan.divide();
     if (!options.outages.isEmpty) {
       const owners = reading.slices.map(({ shard }) => shard);
       const locks = reading.slices.flatMap(({ names, ranges = [] }) => [
@@ -396,7 +387,7 @@ export class ReadOnlyTransactions {
     const locked = shards.find((_, i) => responses[i]?.kind === 'locked');
     if (locked !== undefined)
       return { error: lockedError(locked, context.timeoutMs), retry: { conflicts: ['locked'], shards } };
-    const slot = reading.miscounted();
+    const slot = reading.plan.miscounted?.() ?? null;
     if (slot !== null) {
       const owner = options.maps.ownerOf(slot);
       options.maps.dropHint(slot, owner);
@@ -416,7 +407,7 @@ export class ReadOnlyTransactions {
     // that found only expired keys, this round ignores expiry, and looks for writes since the earlier round's reads
     // instead. If there are none, no key was written during this round, so the result cannot show such a write.
     const { unchanged } = reading;
-    reading.unchanged = null;
+    reading.unchanged = undefined;
     const verdicts = await snapshot.confirm((unchanged ?? reads).map(confirmationOf));
     const silent = new Set<GroupId>();
     const conflicts: Conflict[] = [];
@@ -424,7 +415,7 @@ export class ReadOnlyTransactions {
       const verdict = verdicts[i];
       if (!verdict) silent.add(read.slice.shard);
       else if (verdict.conflict !== null) conflicts.push(verdict.conflict);
-      else if (unchanged === null && expiresBy(read, verdict.clockMs)) conflicts.push('expired');
+      else if (unchanged === undefined && expiresBy(read, verdict.clockMs)) conflicts.push('expired');
       else continue;
       kept.delete(read.slice);
     }
