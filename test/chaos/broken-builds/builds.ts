@@ -251,9 +251,16 @@ export const BROKEN_BUILDS: readonly BrokenBuild[] = [
         replace: 'others.some((other) => other.id === id)',
       },
       { file: 'src/shardctrl/planner/failure-domains.ts', find: 'nodeOfWorker(id)', replace: 'id' },
+      // Otherwise the order of equally good workers would still keep the replicas apart.
+      {
+        file: 'src/shardctrl/planner/failure-domains.ts',
+        find: 'inTurn(a.node.id, b.node.id)',
+        replace: '(a.node.id < b.node.id ? -1 : 1)',
+      },
       { file: 'src/shardctrl/state/commands/members.ts', find: 'if (doubled !== undefined)', replace: 'if (false)' },
     ],
     nemeses: 'members,reshard',
-    flags: ['--workers=3'],
+    // In namespaces, each node would have its own address, which keeps the replicas apart as a host does.
+    flags: ['--workers=3', '--network=proxy'],
   },
 ];
