@@ -177,3 +177,25 @@ test.each([
   directory.update({ cluster_id: 'c', epoch: 1, tls, nodes: [{ id: 'n2', http: 'b:2' }], shards });
   expect(directory.pick(0, null)).toBe(expected);
 });
+
+test("fetches the map again when a hint names a new leader, to learn that leader's worker", () => {
+  let nowMs = 0;
+  const directory = new LeaderDirectory({
+    endpoints: ['http://a:1'],
+    direct: true,
+    nowMs: () => nowMs,
+    random: () => 0,
+  });
+  const nodes = [1, 2].map((i) => ({ id: `n${i}`, http: `a:${i}` }));
+  directory.update({
+    cluster_id: 'c',
+    epoch: 1,
+    nodes,
+    shards: [{ id: 's1', slots: '0-16383', leader: 'n1', leader_worker: 3 }],
+  });
+  nowMs += 1_000;
+  directory.setLeader('s1', 'n1');
+  expect([directory.workerAt('http://a:1', 0), directory.takeRefresh()]).toEqual([3, false]);
+  directory.setLeader('s1', 'n2');
+  expect([directory.workerAt('http://a:2', 0), directory.takeRefresh()]).toEqual([undefined, true]);
+});

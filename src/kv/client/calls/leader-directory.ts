@@ -256,7 +256,11 @@ export class LeaderDirectory {
   }
 
   setLeader(shard: string, leader: string): void {
-    if (this.#leaders.get(shard)?.node !== leader) this.#leaders.set(shard, { node: leader });
+    const known = this.#leaders.get(shard);
+    if (known?.node === leader) return;
+    this.#leaders.set(shard, { node: leader });
+    // Only the map names the leader's worker.
+    if (known?.worker !== undefined) this.#isStale = true;
   }
 
   /** Returns true if the caller should fetch the cluster view now. Limited to twice a second. */
