@@ -1,6 +1,6 @@
 /**
- * Runs the controller leader's background work: cluster bootstrap, updates of addresses and workers, and the plan, membership and
- * balance drivers. All of it stops when leadership is lost; the next leader resumes from the controller's log.
+ * Runs the controller leader's background work: cluster bootstrap, updates of addresses and workers, and the plan,
+ * membership and balance drivers. All of it stops when leadership is lost; the next leader resumes from the controller's log.
  */
 
 import { type DurationHistogram, every, type NodeId, type Replica, readBarrier, type Timer } from '../../raft/index.ts';

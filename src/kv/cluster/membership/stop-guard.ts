@@ -1,7 +1,6 @@
 /**
  * Finds the groups whose majority depends on a node, and has them repaired before this node stops. One worker does
- * that for all of its node. See
- * docs/design/stopping.md.
+ * that for all of its node. See docs/design/stopping.md.
  */
 import type { GroupId, NodeId } from '../../../raft/index.ts';
 import { inSameNode, nodeOfWorker } from '../../../raft/transport/worker-id.ts';

@@ -27,7 +27,11 @@ export function withNodeIds<T>(value: T, field = ''): T {
 }
 
 /** Merges the entries of each node's workers. */
-function perNode<T>(entries: readonly T[], idOf: (entry: T) => string, merge: (workers: T[], node: string) => T): T[] {
+function mergeByNode<T>(
+  entries: readonly T[],
+  idOf: (entry: T) => string,
+  merge: (workers: T[], node: string) => T,
+): T[] {
   return [...Map.groupBy(entries, (entry) => nodeOfWorker(idOf(entry)))].map(([node, workers]) => merge(workers, node));
 }
 
@@ -71,18 +75,18 @@ type Response<Name extends AdminRouteName> = ResponseOf<AdminRoutes[Name]>;
 
 const stats = (view: StatsView): StatsView => ({
   ...view,
-  nodes: perNode(view.nodes, ({ id }) => id, mergeStats),
+  nodes: mergeByNode(view.nodes, ({ id }) => id, mergeStats),
   missing_nodes: nodesOfWorkers(view.missing_nodes),
 });
 
 const compaction = (view: Response<'compaction'>): Response<'compaction'> => ({
-  nodes: perNode(view.nodes, ({ node }) => node, mergeCompactions),
+  nodes: mergeByNode(view.nodes, ({ node }) => node, mergeCompactions),
   unreachable: nodesOfWorkers(view.unreachable),
 });
 
 export const upgradeByNode = (view: Response<'upgrade'>): Response<'upgrade'> => ({
   ...view,
-  nodes: perNode(
+  nodes: mergeByNode(
     view.nodes,
     ({ id }) => id,
     (workers, id) => ({
@@ -93,6 +97,14 @@ export const upgradeByNode = (view: Response<'upgrade'>): Response<'upgrade'> =>
   ),
 });
 
+/** The routes whose responses name workers, but have no entries to merge. */
+const WITH_IDS: readonly (readonly AdminRouteName[])[] = [
+  ['locate', 'events', 'members', 'changeMembers', 'cancelMemberChange', 'transferLeader', 'recover'],
+  ['reshard', 'move', 'plans', 'latestPlan', 'undoLatestPlan', 'plan', 'undoPlan'],
+  ['pausePlan', 'resumePlan', 'setPlanSpeed', 'cancelPlan', 'hot', 'balance', 'startBalance', 'setBalance'],
+  ['verify', 'verifications', 'verification', 'cancelVerification'],
+];
+
 /** The status and the map are not listed: they are built by node, once for all the requests that share them. */
 const CONVERSIONS: { readonly [Name in AdminRouteName]?: (response: Response<Name>) => Response<Name> } = {
   stats,
@@ -101,33 +113,7 @@ const CONVERSIONS: { readonly [Name in AdminRouteName]?: (response: Response<Nam
   cancelCompaction: compaction,
   upgrade: upgradeByNode,
   finalizeUpgrade: upgradeByNode,
-  ...Object.fromEntries(
-    (
-      [
-        ...([
-          'locate',
-          'events',
-          'members',
-          'changeMembers',
-          'cancelMemberChange',
-          'transferLeader',
-          'recover',
-        ] as const),
-        ...(['reshard', 'move', 'plans', 'latestPlan', 'undoLatestPlan', 'plan', 'undoPlan'] as const),
-        ...([
-          'pausePlan',
-          'resumePlan',
-          'setPlanSpeed',
-          'cancelPlan',
-          'hot',
-          'balance',
-          'startBalance',
-          'setBalance',
-        ] as const),
-        ...(['verify', 'verifications', 'verification', 'cancelVerification'] as const),
-      ] satisfies AdminRouteName[]
-    ).map((name) => [name, withNodeIds]),
-  ),
+  ...Object.fromEntries(WITH_IDS.flat().map((name) => [name, withNodeIds])),
 };
 
 export const respondByNode: AdminMiddleware = async ({ name }, next) => {

@@ -60,6 +60,18 @@ describe('dev', () => {
     expect(config).toContain(`http: 127.0.0.1:${other}`);
   });
 
+  test('gives each node a range of peer ports, which a cut of the workers keeps', async () => {
+    const port = await freePorts(6);
+    const configAfter = async (options: object): Promise<string> => {
+      await (await Dev.start(options)).end();
+      return readFileSync(join(data, 'n2', 'node.yaml'), 'utf8');
+    };
+    const first = await configAfter({ port, nodes: 2, workers: 3 });
+    for (const line of ['workers: 3', `peer: 127.0.0.1:${port + 103}`, 'shards: 2']) expect(first).toContain(line);
+    expect(await configAfter({})).toBe(first);
+    expect(await configAfter({ workers: 1 })).toBe(first.replace('workers: 3', 'workers: 1'));
+  });
+
   test('rejects a directory with unrelated files, even with --fresh', async () => {
     const port = await freePorts(2);
     mkdirSync(data);
