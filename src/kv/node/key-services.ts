@@ -159,8 +159,7 @@ export class KeyServices {
       reserve: (request, context) => reserve(this.snapshots.options, request, context),
       checkDeletable: (ranges, timeoutMs) => checkDeletable(context, ranges, timeoutMs),
     };
-    const deleteKeys: KvService['deleteListed'] = (items, context) => deleteListed(deletions, items, context);
-    const logs = { clock, list, deleteListed: deleteKeys, waits: this.#logWaits };
+    const logs = { ...deletions, waits: this.#logWaits };
     this.kv = {
       maxReadBytes: setup.readBytes,
       leases: service,
@@ -189,7 +188,7 @@ export class KeyServices {
       reserve: deletions.reserve,
       checkDeletable: deletions.checkDeletable,
       deleteRange: (range, context) => deleteRange(deletions, range, context),
-      deleteListed: deleteKeys,
+      deleteListed: (items, context) => deleteListed(deletions, items, context),
       watch: (request, context) => watches.watch(request, context),
       list,
     };

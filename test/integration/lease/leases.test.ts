@@ -162,6 +162,7 @@ it('rejects malformed requests, and names the cause', { tags: 'slow' }, async ()
     ['POST /v1/leases', { ttl: '36501d' }, 'ttl'],
     ['POST /v1/leases', {}, 'ttl'],
     ['POST /v1/leases?near=%f', { ttl: '1s' }, 'near'],
+    ['POST /v1/leases?near=', { ttl: '1s' }, 'near'],
     [`POST /v1/locks/l?lease=${lease}`, { sequence: 2 ** 32 }, 'sequence'],
     [`POST /v1/leases/${lease}/renew`, { ttl: '1s' }, 'cannot change'],
     ['POST /v1/leases/%ff/renew', undefined, '%ff'],

@@ -1,6 +1,6 @@
 /** Requests that read and delete the entries of a log. Appending is a write; see keys.ts. */
 import type { Result } from '../result.ts';
-import type { ListedItem, RequestContext } from './keys.ts';
+import type { Idempotency, ListedItem, RequestContext } from './keys.ts';
 import type { LogCursor } from './log-keys.ts';
 
 export interface LogReadRequest {
@@ -35,6 +35,8 @@ export interface LogDeletionRequest {
   readonly force: boolean;
   /** What the previous request has left to do, if the client has passed it on. */
   readonly rest: PositionRange | null;
+  /** Has no effect below feature level 6. */
+  readonly idempotency?: Idempotency | null;
 }
 
 /** From `start` up to, but not including, `end`. */
@@ -45,7 +47,7 @@ export interface PositionRange {
 
 export interface LogDeletion {
   /** The number of deleted entries. */
-  readonly deleted: number;
+  readonly count: number;
   /** Null if nothing is left to do. */
   readonly rest: PositionRange | null;
   /** The consumer at whose position the deletion ends, if that is before the requested one. */

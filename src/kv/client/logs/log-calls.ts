@@ -76,7 +76,7 @@ export function fetchInfo({ caller }: ClientContext, log: Buffer, options: CallO
 
 /** Deletes one batch of entries. A response without a cursor is the last. */
 export function deleteEntries(
-  { caller }: ClientContext,
+  { caller, newId }: ClientContext,
   log: Buffer,
   query: readonly string[],
   cursor: string | undefined,
@@ -84,7 +84,9 @@ export function deleteEntries(
 ): Promise<LogDeletion> {
   const bound = cursor !== undefined;
   const request = target(log, bound ? [...query, `cursor=${cursor}`] : query);
-  return caller.call({ method: 'DELETE', ...request, safety: 'repeatable', bound }, options, (response) =>
+  // Without a key, a retry would delete the entries that were appended after the first attempt.
+  const headers = { 'Idempotency-Key': newId() };
+  return caller.call({ method: 'DELETE', ...request, headers, safety: 'keyed', bound }, options, (response) =>
     readView<LogDeletion>(response, 'deleted'),
   );
 }

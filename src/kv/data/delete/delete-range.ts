@@ -2,14 +2,17 @@
  * Deletes the first keys of a range, a listed page at a time. Held locks and the counters of logs are kept, and the
  * request that finds nothing else to delete fails with `lock_held` or `log_protected`.
  */
+
+import * as z from 'zod';
 import { LEVEL_6 } from '../../../shardctrl/index.ts';
 import { LIST_KEYS } from '../../api/data/key-range.ts';
 import { isProtectedKey } from '../../api/errors.ts';
 import type { ApiError, DeleteRangeOutcome, DeleteRangeRequest, KvService, RequestContext } from '../../api/index.ts';
 import { MAX_BATCH_OPS } from '../../api/limits/cluster-limits.ts';
+import { ok } from '../../api/result.ts';
 import { Deadline } from '../../cluster/rpc/deadline.ts';
 import { type Confirm, type DeleteListedOptions, deleteListed } from './delete-listed.ts';
-import { OutcomeRecord } from './outcome-record.ts';
+import { deleteOnce } from './outcome-record.ts';
 
 export type DeleteRangeOptions = DeleteListedOptions & Pick<KvService, 'list' | 'checkDeletable'>;
 
@@ -18,6 +21,17 @@ const ONLY_COUNTERS: ApiError = {
   code: 'log_protected',
   detail: 'only the counters of logs remain in the range; they are kept, so that no position is used twice',
 };
+
+const base64 = z.codec(z.base64(), z.instanceof(Buffer), {
+  decode: (text) => Buffer.from(text, 'base64'),
+  encode: (key) => key.toString('base64'),
+});
+const schema: z.ZodType<Exclude<DeleteRangeOutcome, { kind: 'failed' }>> = z.object({
+  kind: z.literal('deleted'),
+  count: z.int(),
+  more: z.boolean(),
+  cursor: z.object({ key: base64, hasCounters: z.boolean() }).exactOptional(),
+});
 
 export async function deleteRange(
   options: DeleteRangeOptions,
@@ -30,14 +44,14 @@ export async function deleteRange(
   const remaining = () => ({ ...context, noForward: false, timeoutMs: deadline.limit(context.timeoutMs) });
   const refusal = await options.checkDeletable([{ start, end }], context.timeoutMs);
   if (refusal !== null) return { kind: 'failed', error: refusal };
-  // Not decided in advance: a node that has just started may get its shard map only while it lists the keys.
-  const isUpgraded = (): boolean => options.requireLevel(LEVEL_6, 'record_outcome') === null;
-  const record = idempotency ? new OutcomeRecord(options.propose, start, idempotency, remaining) : null;
-  const confirm = record && (async () => (isUpgraded() ? record.confirmAbsent() : null));
-  const outcome = await deleteFirstKeys(options, request, remaining, confirm ?? undefined);
-  if (isUpgraded()) return record?.finish(outcome) ?? outcome;
-  // The next request may go to a node of the previous release, which rejects a cursor.
-  return outcome.kind === 'failed' ? outcome : { kind: 'deleted', count: outcome.count, more: outcome.more };
+  const result = await deleteOnce(options, { start, idempotency, schema, remaining }, async (confirm) => {
+    const outcome = await deleteFirstKeys(options, request, remaining, confirm);
+    return outcome.kind === 'failed' ? { ok: false, error: outcome.error } : ok(outcome);
+  });
+  if (!result.ok) return { kind: 'failed', error: result.error };
+  // Below level 6, the next request may go to a node of the previous release, which rejects a cursor.
+  const { cursor: _, ...withoutCursor } = result.value;
+  return options.requireLevel(LEVEL_6, 'a cursor') === null ? result.value : withoutCursor;
 }
 
 /** @param remaining returns the request's context with the time that is left */
@@ -83,7 +97,10 @@ async function deleteFirstKeys(
     heldLock ??= errors.find(({ code }) => code === 'lock_held');
   }
   if (heldLock !== undefined)
-    return stoppedBy({ ...heldLock, detail: `only held locks remain in the range: ${heldLock.detail}` });
+    return stoppedBy({
+      ...heldLock,
+      detail: `only held locks ${hasCounters ? 'and the counters of logs ' : ''}remain in the range: ${heldLock.detail}`,
+    });
   if (next !== null) return more();
   return hasCounters ? stoppedBy(ONLY_COUNTERS) : { kind: 'deleted', count, more: false };
 }

@@ -1,62 +1,81 @@
 /**
- * Makes a range deletion with an idempotency key safe to repeat. The outcome is recorded before the response is sent.
+ * Makes the deletion of a range or a log with an idempotency key safe to repeat. The outcome is recorded before the response is sent.
  * An attempt deletes only revisions that it has read before it found no record, and so none that was written after any
  * attempt's response. That holds whichever shards have the keys by then.
  */
 import * as z from 'zod';
+import { LEVEL_6 } from '../../../shardctrl/index.ts';
 import { isProtectedKey } from '../../api/errors.ts';
-import type { ApiError, DeleteRangeOutcome, Idempotency, RequestContext } from '../../api/index.ts';
+import type { ApiError, Idempotency, RequestContext } from '../../api/index.ts';
 import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.ts';
-import { ok, type Result } from '../../api/result.ts';
-import type { Router } from '../routing/router.ts';
+import { fail, ok, type Result } from '../../api/result.ts';
+import type { Confirm, DeleteListedOptions } from './delete-listed.ts';
 
 const DUPLICATE: ApiError = { code: 'conflict', detail: 'another attempt has completed the request' };
 
-/** The stored form of an outcome, as JSON. */
-const storedOutcome = z.discriminatedUnion('kind', [
-  z.object({
-    kind: z.literal('deleted'),
-    count: z.int(),
-    more: z.boolean(),
-    cursor: z
-      .object({
-        key: z.codec(z.base64(), z.instanceof(Buffer), {
-          decode: (text) => Buffer.from(text, 'base64'),
-          encode: (key) => key.toString('base64'),
-        }),
-        hasCounters: z.boolean(),
-      })
-      .exactOptional(),
-  }),
-  z.object({
-    kind: z.literal('failed'),
-    error: z.object({ code: z.enum(['lock_held', 'log_protected']), detail: z.string() }),
-  }),
-]);
+const protectedKey = z.object({ code: z.enum(['lock_held', 'log_protected']), detail: z.string() });
 
-export class OutcomeRecord {
-  /** Stores the text unless it is empty. Resolves to the first outcome that was stored, or to null. */
-  readonly #exchange: (text: string) => Promise<Result<DeleteRangeOutcome | null>>;
-  #first: DeleteRangeOutcome | null = null;
+interface Deleted {
+  /** The number of deleted keys. */
+  readonly count: number;
+}
 
-  /**
-   * @param start the range's first key, in whose slot the record is kept. A range within one hash tag needs no other shard.
-   * @param remaining returns the request's context with the time that is left
-   */
-  constructor(propose: Router['propose'], start: Buffer, idempotency: Idempotency, remaining: () => RequestContext) {
+export interface RecordedDeletion<T extends Deleted> {
+  /** The first key, in whose slot the record is kept. A deletion within one hash tag thus needs no other shard. */
+  readonly start: Buffer;
+  readonly idempotency: Idempotency | null | undefined;
+  /** Converts a success to and from JSON. */
+  readonly schema: z.ZodType<T>;
+  /** Returns the request's context with the time that is left. */
+  readonly remaining: () => RequestContext;
+}
+
+type Options = Pick<DeleteListedOptions, 'propose' | 'requireLevel'>;
+
+/** Runs a deletion, and resolves to its outcome, or to that of an earlier attempt with the same idempotency key. */
+export async function deleteOnce<T extends Deleted>(
+  { propose, requireLevel }: Options,
+  deletion: RecordedDeletion<T>,
+  run: (confirm?: Confirm) => Promise<Result<T>>,
+): Promise<Result<T>> {
+  if (!deletion.idempotency) return run();
+  // Not decided in advance: a node that has just started may get its shard map only while it lists the keys.
+  const isUpgraded = (): boolean => requireLevel(LEVEL_6, 'record_outcome') === null;
+  const record = new OutcomeRecord(propose, deletion, deletion.idempotency);
+  const outcome = await run(async () => (isUpgraded() ? record.confirmAbsent() : null));
+  return isUpgraded() ? record.finish(outcome) : outcome;
+}
+
+class OutcomeRecord<T extends Deleted> {
+  /** Stores an outcome unless it is null. Resolves to the first outcome that was stored, or to null. */
+  readonly #exchange: (own: Result<T> | null) => Promise<Result<Result<T> | null>>;
+  #first: Result<T> | null = null;
+
+  constructor(
+    propose: Options['propose'],
+    { start, schema, remaining }: RecordedDeletion<T>,
+    idempotency: Idempotency,
+  ) {
     const anchor = start.subarray(0, MAX_KEY_BYTES);
-    this.#exchange = async (text) => {
+    const encode = (own: Result<T>): string =>
+      JSON.stringify(own.ok ? { value: schema.encode(own.value) } : { error: protectedKey.parse(own.error) });
+    const decode = (text: string): Result<T> => {
+      const { value, error } = JSON.parse(text);
+      return error === undefined ? ok(schema.parse(value)) : { ok: false, error: protectedKey.parse(error) };
+    };
+    this.#exchange = async (own) => {
+      const text = own === null ? '' : encode(own);
       const outcome = await propose(anchor, { kind: 'record_outcome', anchor, idempotency, text }, remaining());
       if (outcome.kind === 'failed') return { ok: false, error: outcome.error };
       const { result } = outcome;
       if (result.kind !== 'recorded') throw new Error(`invariant: record_outcome returned ${result.kind}`);
-      return ok(result.text === '' ? null : storedOutcome.parse(JSON.parse(result.text)));
+      return ok(result.text === '' ? null : decode(result.text));
     };
   }
 
   /** Resolves to null if no attempt has responded yet. */
   async confirmAbsent(): Promise<ApiError | null> {
-    const found = await this.#exchange('');
+    const found = await this.#exchange(null);
     if (found.ok) {
       this.#first = found.value;
       return found.value === null ? null : DUPLICATE;
@@ -69,15 +88,13 @@ export class OutcomeRecord {
   }
 
   /** Records this attempt's outcome, unless it asks for a retry. Resolves to what the client must get. */
-  async finish(outcome: DeleteRangeOutcome): Promise<DeleteRangeOutcome> {
+  async finish(outcome: Result<T>): Promise<Result<T>> {
     if (this.#first !== null) return this.#first;
-    if (outcome.kind === 'failed' && !isProtectedKey(outcome.error)) return outcome;
-    const stored = await this.#exchange(
-      JSON.stringify(storedOutcome.encode(outcome as z.output<typeof storedOutcome>)),
-    );
+    if (!outcome.ok && !isProtectedKey(outcome.error)) return outcome;
+    const stored = await this.#exchange(outcome);
     if (stored.ok) return stored.value!;
-    if (outcome.kind === 'failed' || outcome.count === 0) return { kind: 'failed', error: stored.error };
+    if (!outcome.ok || outcome.value.count === 0) return stored;
     const detail = `keys were deleted, but the result could not be recorded (${stored.error.code}); repeat the request`;
-    return { kind: 'failed', error: { code: 'outcome_unknown', detail } };
+    return fail('outcome_unknown', detail);
   }
 }

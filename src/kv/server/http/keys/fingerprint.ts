@@ -6,6 +6,7 @@
 import { hash } from 'node:crypto';
 import { isBounded } from '../../../api/data/counter.ts';
 import type { CopyCommand } from '../../../api/data/keys.ts';
+import type { LogDeletionRequest } from '../../../api/data/logs.ts';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.ts';
 import { formatStamp } from '../../../api/format/log-stamp.ts';
 import type { ClientWrite, KeyRange, KvWrite } from '../../../api/index.ts';
@@ -57,6 +58,9 @@ export const releaseFingerprint = (lease: string, token: number | null): Uint8Ar
 
 export const rangeDeletionFingerprint = ({ start, end }: KeyRange, cursor: string): Uint8Array =>
   digest(JSON.stringify(['DELETE_RANGE', start.toString('base64'), end?.toString('base64'), cursor]));
+
+export const logDeletionFingerprint = ({ before, force, rest }: LogDeletionRequest): Uint8Array =>
+  digest(['DELETE_LOG', before, force, rest?.start, rest?.end].join());
 
 function joined(text: string, bytes: Uint8Array): Buffer {
   const at = Buffer.byteLength(text);

@@ -49,6 +49,7 @@ const grant = defineRoute({
     if (!base64url.ok) return base64url;
     const near = keyParameter(query, 'near', base64url.value, MAX_KEY_BYTES);
     if (near?.ok === false) return near;
+    if (near === null && query.has('near')) return fail('invalid_key', 'near is empty; it must be 1 to 1,024 bytes');
     return rejectConditions(headers) ?? ok({ ttlMs, scope, near: near?.key });
   },
   permission: () => ['writes'],

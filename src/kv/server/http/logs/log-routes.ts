@@ -1,4 +1,5 @@
 /** The routes of `/v1/logs/{log}`, which read, trim and delete a log. An append is a write to `/v1/kv/{key}`. */
+
 import * as z from 'zod';
 import { component, integerIn } from '../../../api/admin/schemas.ts';
 import { toReadLog, toWrite } from '../../../api/auth/access.ts';
@@ -8,9 +9,10 @@ import type { LogDeletionRequest, LogReadRequest, PositionRange } from '../../..
 import { MAX_BATCH_OPS, MAX_WAIT_MS } from '../../../api/limits/cluster-limits.ts';
 import { fail, ok } from '../../../api/result.ts';
 import { defineRoute, LOG_PATH, LOG_PREFIX, type RequestHead } from '../data/route.ts';
+import { logDeletionFingerprint } from '../keys/fingerprint.ts';
 import { LIMIT_DEFAULT, MAX_LIMIT } from '../keys/list-request.ts';
 import { parsePathKey } from '../keys/request.ts';
-import { duration, enc, json } from '../server/openapi-parts.ts';
+import { duration, enc, IDEMPOTENCY_HEADER, json } from '../server/openapi-parts.ts';
 import {
   durationParameter,
   flagParameter,
@@ -19,7 +21,7 @@ import {
   type Query,
   textParameter,
 } from '../server/query.ts';
-import { conditionHeader } from '../server/request-headers.ts';
+import { conditionHeader, parseIdempotencyKey } from '../server/request-headers.ts';
 import { jsonResponse, problemResponse } from '../server/response.ts';
 import { renderLogPage } from './log-response.ts';
 
@@ -144,8 +146,9 @@ const deleteLog = defineRoute<LogDeletionRequest>({
     force: z.boolean().default(false).describe('Trim also the entries that a consumer has yet to process'),
     cursor: z.string().optional().describe('The cursor of the previous response'),
   },
+  headers: IDEMPOTENCY_HEADER,
   responses: () => ({ 200: json('The number of entries deleted', deletion) }),
-  errors: [...LOG_ERRORS, 'read_only', 'outcome_unknown'],
+  errors: [...LOG_ERRORS, 'conflict', 'read_only', 'outcome_unknown'],
   parse(head) {
     const { query } = head;
     const log = parseName(head);
@@ -156,7 +159,12 @@ const deleteLog = defineRoute<LogDeletionRequest>({
     if (!force.ok) return force;
     if (force.value && before.value === null) return fail('invalid_argument', 'force requires before');
     const rest = parameter(query, 'cursor', 'that of the previous response', parseRest);
-    return rest.ok ? ok({ log: log.value, before: before.value, force: force.value, rest: rest.value }) : rest;
+    if (!rest.ok) return rest;
+    const key = parseIdempotencyKey(head.headers, head.idempotencyScope);
+    if (!key.ok) return key;
+    const request = { log: log.value, before: before.value, force: force.value, rest: rest.value };
+    const idempotency = key.value === null ? null : { key: key.value, fingerprint: logDeletionFingerprint(request) };
+    return ok({ ...request, idempotency });
   },
   // A grant is a prefix, so one that covers the counter covers the entries and the consumers too.
   permission: ({ log }) => [toWrite(log)],
@@ -165,7 +173,7 @@ const deleteLog = defineRoute<LogDeletionRequest>({
   async run(kv, request, { context, respond }) {
     const result = await kv.logs.delete(request, context);
     if (!result.ok) return respond(problemResponse(result.error, kv.epoch()));
-    const { deleted, rest, heldBy } = result.value;
+    const { count: deleted, rest, heldBy } = result.value;
     const body = {
       deleted,
       more: rest !== null,
