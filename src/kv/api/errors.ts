@@ -20,6 +20,7 @@ export const ERRORS = {
   invalid_argument: { status: 400, title: 'Invalid argument', retryable: false },
   invalid_body: { status: 400, title: 'Invalid body', retryable: false },
   cursor_expired: { status: 410, title: 'Cursor expired', retryable: false },
+  snapshot_expired: { status: 410, title: 'Snapshot expired', retryable: false },
   log_truncated: { status: 410, title: 'Log truncated', retryable: false },
   epoch_pruned: { status: 410, title: 'Epoch pruned', retryable: false },
   precondition_failed: { status: 412, title: 'Precondition failed', retryable: false },

@@ -22,6 +22,7 @@ export type * from './data/keys.ts';
 export type * from './data/leases.ts';
 export type * from './data/logs.ts';
 export type * from './data/ops.ts';
+export type * from './data/snapshots.ts';
 export type * from './errors.ts';
 export type * from './kv-service.ts';
 export type * from './redis/broadcast.ts';

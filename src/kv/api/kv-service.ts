@@ -21,6 +21,7 @@ import type {
 } from './data/keys.ts';
 import type { LeaseService } from './data/leases.ts';
 import type { LogService } from './data/logs.ts';
+import type { SnapshotsService } from './data/snapshots.ts';
 import type { CursorStore, MessageBus, PeerQueries } from './redis/broadcast.ts';
 import type { ApiError, Result } from './result.ts';
 import type { WatchRequest, WatchStream } from './watch/watch.ts';
@@ -28,6 +29,7 @@ import type { WatchRequest, WatchStream } from './watch/watch.ts';
 export interface KvService {
   readonly leases: LeaseService;
   readonly logs: LogService;
+  readonly snapshots: SnapshotsService;
   readonly cursors: CursorStore;
   readonly messages: MessageBus;
   readonly peers: PeerQueries;
@@ -74,6 +76,8 @@ export interface KvService {
   /** Deletes listed keys, at most as many as fit in a batch. No delayed attempt can delete a value written afterwards. */
   deleteListed(items: readonly KeyRevision[], context: RequestContext): Promise<ListedDeletion>;
   list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome>;
+  /** Reads a key in a snapshot. */
+  getIn(snapshot: string, key: Buffer, context: RequestContext): Promise<KvOutcome>;
   /** Resolves once the watch is established. The caller must close the stream. */
   watch(request: WatchRequest, context: RequestContext): Promise<Result<WatchStream>>;
 }

@@ -1,6 +1,6 @@
 /** Decides what a set of roles allows. Keys are compared as decoded bytes, whatever their encoding in a request. */
 import { type Grant, type KeyUse, type Limits, type Principal, permits, type Requirement } from '../api/auth/access.ts';
-import { rangeOf } from '../api/data/key-range.ts';
+import { containsRange, rangeOf } from '../api/data/key-range.ts';
 import type { KeyRange } from '../api/index.ts';
 
 export const BUILT_IN_ROLES = new Map<string, readonly Grant[]>([
@@ -13,9 +13,9 @@ const rangeOfGrant = ({ prefix, prefix_encoding }: Grant): KeyRange =>
   rangeOf({ kind: 'prefix', bytes: Buffer.from(prefix, prefix_encoding) });
 
 /** True if the key, or the whole range, lies within one grant's range. Adjacent grants are not combined. */
-function contains({ start, end }: KeyRange, keys: Buffer | KeyRange): boolean {
-  if (Buffer.isBuffer(keys)) return keys.compare(start) >= 0 && (end === null || keys.compare(end) < 0);
-  return keys.start.compare(start) >= 0 && (end === null || (keys.end !== null && keys.end.compare(end) <= 0));
+function contains(range: KeyRange, keys: Buffer | KeyRange): boolean {
+  if (!Buffer.isBuffer(keys)) return containsRange(range, keys);
+  return keys.compare(range.start) >= 0 && (range.end === null || keys.compare(range.end) < 0);
 }
 
 /** Sorts the ranges of prefixes, which are nested or disjoint, and keeps only the outermost. */

@@ -79,6 +79,7 @@ export {
 export { encodeBytes, encodeKeyPath } from './key-path.ts';
 export type { BatchOperation, BatchResults } from './keys/batch.ts';
 export type { Updater } from './keys/update.ts';
+export type { View, ViewListOptions } from './keys/view.ts';
 export { KeyvQuorate } from './keyv.ts';
 export type { ConsumeOptions, EntryHandler } from './logs/consumer.ts';
 export type { Log, TrimOptions } from './logs/log.ts';

@@ -107,6 +107,7 @@ export class QuorateClient extends KeyClient {
    * Runs `work` as a strictly serializable transaction over up to 1,000 keys, and returns its result. If a key or range
    * that it read through `tx` has changed by the commit, nothing is written and `work` runs again, so it should have no
    * other effects. Reads through the client, such as `client.count()`, are not checked: use `tx.count()`.
+   * If `work` only reads and meets conflicts, it reads a snapshot instead.
    * Conflicting calls of this client take turns. The wait counts towards the timeout only if you have set `timeoutMs`.
    * @param work may see keys as of different times, but its result or error counts only if they were consistent
    * @throws QuorateError `precondition_failed` if conflicts continue until the timeout
@@ -230,7 +231,7 @@ export class QuorateClient extends KeyClient {
    */
   async grantLease(options: LeaseOptions = {}): Promise<LeaseGrant> {
     checkOptions(options, LEASE_OPTIONS);
-    const near = options.near === undefined ? undefined : checkedKey(options.near, 'near');
+    const near = options.near === undefined ? undefined : checkedKey(options.near, 'key in near');
     return this.#leases.grant(checkedTtlMs('lease', options), options, near);
   }
 

@@ -131,16 +131,21 @@ export function readItem(item: unknown): ListedKey {
   return typeof lease === 'string' ? Object.assign(listed, { lease }) : listed;
 }
 
-export function readPage(response: HttpResponse): ListedPage {
+/** @param onSnapshot receives the id of the snapshot that the page was read in, if any */
+export function readPage(response: HttpResponse, onSnapshot?: (id: string) => void): ListedPage {
   const body = readJson(response);
-  const { items, cursor, fingerprint } = body;
+  const { items, prefixes, cursor, fingerprint, snapshot } = body;
   if (!Array.isArray(items)) throw malformed('missing items');
   if (cursor !== undefined && cursor !== null && typeof cursor !== 'string') throw malformed('cursor is not a string');
-  return {
+  const folderOf = (prefix: unknown): Buffer => bytes({ ...body, prefix }, 'prefix', 'prefix_encoding');
+  const page = {
     items: items.map(readItem),
+    ...(Array.isArray(prefixes) && { prefixes: prefixes.map(folderOf) }),
     cursor: cursor ?? null,
     ...(typeof fingerprint === 'string' && { fingerprint }),
   };
+  if (typeof snapshot === 'string') onSnapshot?.(snapshot);
+  return page;
 }
 
 /** Decodes a JSON response, checking only that `field` is present. */

@@ -190,6 +190,8 @@ export interface CountOptions extends ReadOptions {
   readonly end?: KeyInput | undefined;
   /** Whether each page is the state at one instant. Default: true, except for session and stale reads. */
   readonly atomic?: boolean | undefined;
+  /** Read all pages at one instant. Fails with `snapshot_expired` if a node that holds the snapshot is lost. */
+  readonly snapshot?: boolean | undefined;
 }
 
 export interface ListOptions extends CountOptions {
@@ -210,6 +212,8 @@ export interface ListOptions extends CountOptions {
 export interface PageOptions {
   /** Also return the page's fingerprint, for `txn().ifFingerprint()`. */
   readonly fingerprint?: boolean | undefined;
+  /** Return folders, in `prefixes`, in place of the keys that have this after the prefix. */
+  readonly delimiter?: KeyInput | undefined;
 }
 
 export interface ListJsonOptions<T> extends Omit<ListOptions, 'keysOnly'>, ParseOptions<T> {}
@@ -230,6 +234,8 @@ export interface ListedKey<T = Buffer | null> {
 
 export interface ListedPage<T = Buffer | null> {
   readonly items: readonly ListedKey<T>[];
+  /** With a `delimiter`: the distinct folders, each up to and including the delimiter. They count towards the limit. */
+  readonly prefixes?: readonly Buffer[];
   /** Cursor of the next page, or null on the last page. */
   readonly cursor: string | null;
   /** If requested: stands for the keys and revisions from the page's start to its cursor, or to the end of the range. */

@@ -102,7 +102,7 @@ export class ClusterNode {
       observedEpoch: () => this.#peers.mapWatcher.observedEpoch,
       randomBytes: ports.secretBytes,
     });
-    this.#keys = new KeyServices(context, setup, this.#watches.service, audit, ports.secretBytes);
+    this.#keys = new KeyServices(context, setup, this.#watches.service, audit, ports);
     this.#shards = new ShardServices(context, this.#watches, this.#keys, blocksWork);
     const { service } = this;
     const lower = {
@@ -155,6 +155,14 @@ export class ClusterNode {
 
   get snapshots(): SnapshotService {
     return this.#keys.snapshots;
+  }
+
+  get openSnapshots(): KeyServices['openSnapshots'] {
+    return this.#keys.openSnapshots;
+  }
+
+  get viewHolder(): KeyServices['viewHolder'] {
+    return this.#keys.viewHolder;
   }
 
   get transactions(): Transactions {

@@ -32,10 +32,12 @@ import { SnapshotService } from '../data/snapshot-reads/snapshot-service.ts';
 import { servePartReads } from '../data/txn/part-reader.ts';
 import { ReadOnlyTransactions } from '../data/txn/read-only.ts';
 import { Transactions } from '../data/txn/transactions.ts';
+import { SnapshotTable } from '../data/views/snapshot-table.ts';
+import { ViewHolder } from '../data/views/view-holder.ts';
 import type { WatchService } from '../data/watch/watch-service.ts';
 import { LoadMeter } from '../reshard/load/load-meter.ts';
 import type { NodeContext } from './node-context.ts';
-import type { NodeSetup } from './node-options.ts';
+import type { NodePorts, NodeSetup } from './node-options.ts';
 
 const MIN_ATTEMPT_MS = 500;
 
@@ -48,6 +50,8 @@ export class KeyServices {
   readonly transactions: Transactions;
   readonly coordination: Coordination;
   readonly snapshots: SnapshotService;
+  readonly openSnapshots: SnapshotTable;
+  readonly viewHolder: ViewHolder;
   readonly broadcaster: Broadcaster;
   readonly kv: KvService;
   readonly hasForwardedWrites: () => boolean;
@@ -58,7 +62,7 @@ export class KeyServices {
     setup: NodeSetup,
     watches: WatchService,
     audit: WriteAudit,
-    randomBytes: (length: number) => Buffer,
+    { secretBytes: randomBytes, diskSpace }: Pick<NodePorts, 'secretBytes' | 'diskSpace'>,
   ) {
     const { raft, maxOperations, inflightBytes } = setup;
     const { self, clock, random, host, rpc, maps, leaders, liveness, clusterClock, diskGuard, proposalClockOf } =
@@ -103,7 +107,11 @@ export class KeyServices {
       describeUnhealthy: (shard) => liveness.describeUnhealthy(maps.membersOf(shard)),
     });
     this.snapshots = new SnapshotService(context, (keys) => this.transactions.coordinator.ended(keys));
-    const lists = new ListService(this.snapshots);
+    const isShortOfMemory = (): boolean => context.engines.retainsTooMuch === true;
+    this.viewHolder = new ViewHolder(this.snapshots, { diskSpace, isShortOfMemory });
+    context.health.onPoll(() => this.viewHolder.enforceLimits());
+    this.openSnapshots = new SnapshotTable(this.snapshots, { randomBytes, responds: (id) => liveness.responds(id) });
+    const lists = new ListService(this.snapshots, this.openSnapshots, this.viewHolder);
     const readOnly = new ReadOnlyTransactions(this.snapshots, setup.readBytes);
     servePartReads({ snapshots: this.snapshots, load: this.meter });
     const timed = async <T>(read: Promise<T>, succeeded: (outcome: T) => boolean): Promise<T> => {
@@ -168,6 +176,11 @@ export class KeyServices {
         consumers: (log, context) => new LogLists(logs, log, context).consumers(),
         delete: (request, context) => deleteLog(logs, request, context),
       },
+      snapshots: {
+        open: (ranges, context) => this.openSnapshots.open(ranges, context),
+        renew: (id, context) => this.openSnapshots.find(id, context),
+        release: (id, context) => this.openSnapshots.release(id, context),
+      },
       messages: this.broadcaster,
       cursors: new CursorTable(rpc, responding),
       peers: peerQueries(rpc, responding),
@@ -191,6 +204,7 @@ export class KeyServices {
       deleteListed: (items, context) => deleteListed(deletions, items, context),
       watch: (request, context) => watches.watch(request, context),
       list,
+      getIn: (snapshot, key, context) => lists.getIn(snapshot, key, context),
     };
   }
 
@@ -204,6 +218,8 @@ export class KeyServices {
     this.#logWaits.close();
     this.broadcaster.close();
     this.router.close();
+    this.openSnapshots.close();
+    this.viewHolder.views.releaseAll();
     this.snapshots.close();
     this.meter.close();
   }

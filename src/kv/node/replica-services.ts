@@ -41,7 +41,7 @@ export class ReplicaServices {
       ...context,
       incarnation: setup.self.incarnation,
       canCreate: () => setup.budget === undefined || host.size < setup.budget.openReplicas,
-      keepsRetired: (shard) => watches.retention.keepsRetired(shard) || shards.isInBackup(shard),
+      keepsRetired: (shard) => watches.retention.keepsRetired(shard) || shards.isPinned(shard),
       newestMap: async (timeoutMs) => {
         const response = await controller.map(null, timeoutMs);
         return response === 'missing' ? null : response;

@@ -26,6 +26,8 @@ export class ShardServices {
   readonly port: ShardPortAdapter;
   /** Aborts the long reads that keep the shard's deleted data on disk. */
   readonly releaseSnapshots: (shard: GroupId) => void;
+  /** True while a backup or a snapshot holds a view of the local replica. */
+  readonly isPinned: (shard: GroupId) => boolean;
   readonly #backups: BackupSource;
   readonly #scans: ScanService;
   readonly #maintenance: ShardMaintenance;
@@ -62,7 +64,9 @@ export class ShardServices {
       this.#backups.views.releaseAll(shard);
       this.#scans.abortForReclaim(shard);
       watches.views.releaseAll(shard);
+      keys.viewHolder.views.releaseAll(shard);
     };
+    this.isPinned = (shard) => this.#backups.views.isPinned(shard) || keys.viewHolder.views.isPinned(shard);
     this.port = new ShardPortAdapter({ clock, host, rpc, maps, shardClient, diskGuard, isDown: context.isDown });
 
     rpc.serve(shardMethods.slotCommand, ({ shard, command }) => shards.slotCommand(shard, command));
@@ -73,11 +77,6 @@ export class ShardServices {
     rpc.serve(shardMethods.page, pageImporter({ ...context, shards, onSlotsChanged }));
     serveShardQueries(rpc, shards);
     serveMembers({ host, clock, rpc });
-  }
-
-  /** True while a backup holds a view of the local replica. */
-  isInBackup(shard: GroupId): boolean {
-    return this.#backups.views.isPinned(shard);
   }
 
   /** Stops a scheduled verification's scan if it blocks other work. */

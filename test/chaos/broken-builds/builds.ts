@@ -75,6 +75,12 @@ export const BROKEN_BUILDS: readonly BrokenBuild[] = [
     nemeses: 'kill',
   },
   {
+    name: 'views-pinned-in-turn',
+    description: 'A snapshot pins its shards one after another, so it can show part of a transaction.',
+    edits: ['views-pinned-in-turn'],
+    nemeses: 'reshard',
+  },
+  {
     name: 'idempotency-left-behind',
     description: 'Idempotency records stay behind in a copy or a split, so a retry after the move is applied again.',
     edits: [

@@ -35,6 +35,8 @@ async function ignoresDuplicate(client: QuorateClient, url: string): Promise<boo
 
 const grantAppend = ({ admin }: QuorateClient) => admin.putRole('auditor', [{ prefix: '{audit}', access: 'append' }]);
 
+const countInSnapshot = (client: QuorateClient) => client.count({ prefix: '{level 6}/', snapshot: true });
+
 /** The replicas of `old` would stop at a log entry of level 6. */
 export async function expectLevel6Off(cluster: LocalCluster, { upgraded }: Mixed): Promise<void> {
   expect(await connectTo(cluster, upgraded).admin.upgradeStatus()).toMatchObject({ level: 5 });
@@ -44,6 +46,7 @@ export async function expectLevel6Off(cluster: LocalCluster, { upgraded }: Mixed
   const log = connectTo(cluster, upgraded).log('{level 6}');
   await log.append('untimed');
   expect((await log.read().next()).value).toMatchObject({ cursor: '1-0', appendedAt: null });
+  await expect(countInSnapshot(connectTo(cluster, upgraded))).rejects.toMatchObject({ code: 'upgrade_required' });
   await expect(grantAppend(connectTo(cluster, upgraded))).rejects.toMatchObject({ code: 'upgrade_required' });
 }
 
@@ -59,6 +62,7 @@ export async function useLevel6Features(cluster: LocalCluster): Promise<void> {
   });
   await expect(client.put(key, 'changed')).rejects.toMatchObject({ code: 'log_protected' });
   expect(await ignoresDuplicate(client, cluster.nodes[0]!.http)).toBe(true);
+  expect(await countInSnapshot(client)).toBeGreaterThan(0);
   await grantAppend(client);
   await client.admin.deleteRole('auditor');
   await setReadOnly(client, true);

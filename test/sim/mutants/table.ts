@@ -826,6 +826,14 @@ export const SIMULATED_MUTANTS: readonly SimulatedMutant[] = [
 
   // Snapshot reads
   {
+    name: 'views-pinned-in-turn',
+    property: 'the views of a snapshot were all current at one instant',
+    file: 'src/kv/data/views/snapshot-opening.ts',
+    find: 'await Promise.all(shards.map(pinShard));',
+    replace:
+      'for (const shard of shards) await pinShard(shard); if ((lock ?? this.#checkSlots(pins, silent)) === null) return pins;',
+  },
+  {
     name: 'list-not-confirmed',
     property: "every list page of a bank's accounts adds up",
     file: 'src/kv/data/list/list-service.ts',

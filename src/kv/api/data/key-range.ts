@@ -60,3 +60,13 @@ export const LIST_KEYS = {
 } as const;
 
 export const hasPrefix = (key: Buffer, prefix: Uint8Array): boolean => key.subarray(0, prefix.length).equals(prefix);
+
+export const isEmptyRange = ({ start, end }: KeyRange): boolean => end !== null && start.compare(end) >= 0;
+
+export const containsRange = ({ start, end }: KeyRange, inner: KeyRange): boolean =>
+  inner.start.compare(start) >= 0 && (end === null || (inner.end !== null && inner.end.compare(end) <= 0));
+
+export function commonPrefix(a: Buffer, b: Buffer): Buffer {
+  const length = a.findIndex((byte, index) => byte !== b[index]);
+  return length < 0 ? a : a.subarray(0, length);
+}

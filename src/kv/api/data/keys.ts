@@ -237,6 +237,13 @@ export interface KeyRange {
   readonly end: Buffer | null;
 }
 
+/** How a list groups keys into folders; see folders.ts. The list RPC serializes these names. */
+export interface Folders {
+  /** The length of the list's prefix, after which the delimiter counts. */
+  readonly prefixBytes: number;
+  readonly delimiter: Uint8Array;
+}
+
 export interface ListRangeRequest extends KeyRange, ReadMode {
   readonly kind: 'list';
   readonly limit: number;
@@ -248,6 +255,10 @@ export interface ListRangeRequest extends KeyRange, ReadMode {
   readonly isCount?: boolean;
   /** Leaves out the keys of these shards, so that the list works while they are unavailable. */
   readonly skippedShards?: readonly number[];
+  /** Not in a count. */
+  readonly folders?: Folders | undefined;
+  /** The id of the snapshot to read. The read mode and `atomic` then have no effect. */
+  readonly snapshot?: string | undefined;
 }
 
 /** What a client has seen, including through the current request. */
@@ -324,6 +335,8 @@ export type KvOutcome = ((WriteResult | Found) & { readonly shard: string }) | F
 
 export interface ListItem extends KvRecord {
   readonly key: Buffer;
+  /** Set if the item represents the folder of this length, in which case only its key is valid. */
+  readonly folderBytes?: number | undefined;
 }
 
 export interface ListedItem extends ListItem {

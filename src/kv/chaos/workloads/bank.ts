@@ -13,6 +13,7 @@ import {
   keysOf,
   required,
   retryOptions,
+  SNAPSHOT_ERRORS,
 } from './calls.ts';
 import type { Workload, WorkloadRun } from './workload.ts';
 
@@ -20,7 +21,7 @@ const AUDITS = 3;
 
 /** The input of a call whose result has the balances of all accounts at one instant, unless it is a short page. */
 interface Audit {
-  readonly kind: 'transaction' | 'list';
+  readonly kind: 'transaction' | 'list' | 'snapshot';
 }
 
 /** Whether a transfer was applied, or the balances that `transact` should not have reported. */
@@ -42,6 +43,15 @@ export function bank(env: Environment): WorkloadRun {
     const { items, cursor } = await client.listPage({ prefix: env.prefix, reverse: random.chance(0.5) });
     return cursor === null ? items.map(balanceOf) : 'short page';
   }
+
+  /** Reads a snapshot in several pages. The pause lets transfers commit between them. */
+  const auditInSnapshot = (client: QuorateClient, random: SeededRandom) =>
+    client.view({ prefix: env.prefix }, async (view) => {
+      const balances: number[] = [];
+      for await (const account of view.list({ pageSize: 2, reverse: random.chance(0.5) }))
+        if (balances.push(balanceOf(account)) === 2) await env.sleep(random.int(0, 30));
+      return balances;
+    });
 
   /** Reads each account separately and writes it under a condition. An empty account is deleted. */
   async function conditionalTransfer(client: QuorateClient, changes: Record<string, number>) {
@@ -82,9 +92,10 @@ export function bank(env: Environment): WorkloadRun {
       if (random.chance(0.4)) {
         // Repeats, so that some read falls between the commits of a transfer that started at the same time.
         for (let i = 0; i < AUDITS; i++) {
-          if (random.chance(0.5)) await audit(client);
-          else
-            await call(env, 'list all balances', () => auditByList(client, random), { kind: 'list' } satisfies Audit);
+          const kind = random.pick<Audit['kind']>(['transaction', 'transaction', 'list', 'list', 'snapshot']);
+          if (kind === 'transaction') await audit(client);
+          else if (kind === 'list') await call(env, 'list all balances', () => auditByList(client, random), { kind });
+          else await call(env, 'list all balances in a snapshot', () => auditInSnapshot(client, random), { kind });
         }
         return;
       }
@@ -104,8 +115,8 @@ export function bank(env: Environment): WorkloadRun {
 
 export const bankChecker = (env: CheckEnvironment): Checker => ({
   observe(call) {
-    checkErrorCode(env, call);
     const { input, result } = call as Call<number[] | 'short page' | TransferResult, Audit>;
+    checkErrorCode(env, call, input?.kind === 'snapshot' ? SNAPSHOT_ERRORS : []);
     if (typeof result === 'object' && 'inconsistent' in result)
       env.fail(`transact reported inconsistent balances: ${result.inconsistent}`, [call]);
     if (input === undefined || !Array.isArray(result)) return;

@@ -9,6 +9,9 @@ export const REJECTIONS: ReadonlySet<string> = new Set(['no_leader', 'slot_movin
 /** Rejects a request that needs a higher feature level than the cluster has, as during a rolling upgrade. */
 export const UPGRADE_REQUIRED = 'upgrade_required';
 
+/** What a read in a snapshot may also fail with. A node of the previous release lacks the route. */
+export const SNAPSHOT_ERRORS: readonly string[] = ['snapshot_expired', UPGRADE_REQUIRED, 'not_found'];
+
 /** On a recovered cluster, a short lease that nobody renews must have ended after this long. */
 export const ENDED_WITHIN_MS = 30_000;
 

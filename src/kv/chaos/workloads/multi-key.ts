@@ -14,12 +14,13 @@ import {
   keysOf,
   required,
   retryOptions,
+  SNAPSHOT_ERRORS,
 } from './calls.ts';
 import type { Workload, WorkloadRun } from './workload.ts';
 
 interface Input {
   /** Each key of `separate reads` counts as an operation of its own. The other kinds are atomic. */
-  readonly kind: 'transaction' | 'final read' | 'separate reads';
+  readonly kind: 'transaction' | 'snapshot' | 'final read' | 'separate reads';
   /** The unique value that the call writes to the `written` keys. */
   readonly value?: string;
   readonly written?: readonly string[];
@@ -115,6 +116,19 @@ export function multiKey(env: Environment): WorkloadRun {
     });
   }
 
+  /** Reads some keys of a snapshot in pages, and then one of the others. Together they are one transaction. */
+  function readSnapshot(client: QuorateClient, random: SeededRandom) {
+    const [single, ...listed] = keys as [string, ...string[]];
+    return record(describe('snapshot of', keys), { kind: 'snapshot' }, () =>
+      client.view({ prefix: env.prefix }, async (view) => {
+        const items = await Array.fromAsync(view.list({ start: listed[0], pageSize: random.pick([2, 3]) }));
+        const found = new Map(items.map((item) => [item.key.toString(), item]));
+        const reads = listed.map((key) => readOf(key, found.get(key) ?? null));
+        return { reads: [...reads, readOf(single, await view.get(single))], writes: [] };
+      }),
+    );
+  }
+
   /** Passes the session on to other clients, which may use nodes whose replicas have not heard of the transaction. */
   async function readInSession(writer: QuorateClient, random: SeededRandom, value: string, seen: readonly Access[]) {
     const some = [...new Set(seen.map(({ key }) => key))];
@@ -142,7 +156,7 @@ export function multiKey(env: Environment): WorkloadRun {
     // The client is answered before the participants have written, so this read races with them.
     if (result && random.chance(0.5))
       await readInSession(client, random, input!.value!, [...result.reads, ...result.writes]);
-    else if (random.chance(0.5)) await listPage(client, random);
+    else if (random.chance(0.5)) await (random.chance(0.3) ? readSnapshot : listPage)(client, random);
     else if (written.length > 0) await readEach(client, random, written);
   }
 
@@ -196,8 +210,8 @@ export function multiKeyChecker(env: CheckEnvironment): Checker {
 
   return {
     observe(call: Call<Result, Input>) {
-      checkErrorCode(env, call);
       const { name, callMs, returnMs, outcome, input, result } = call;
+      checkErrorCode(env, call, input?.kind === 'snapshot' ? SNAPSHOT_ERRORS : []);
       if (input === undefined) return;
       if (result !== undefined) checkResult(call, input, result);
       const { kind, value, written = [], after } = input;

@@ -35,6 +35,8 @@ export interface Call extends Pick<HttpRequest, 'method' | 'body' | 'stream'> {
   readonly longRunning?: boolean;
   /** The call contains a revision or a cursor, so it fails instead of following the client to another cluster. */
   readonly bound?: boolean;
+  /** The node for the first attempt. */
+  readonly prefer?: string | undefined;
   /** A node to skip in the first attempt. */
   readonly avoid?: string | null;
   /** Returns the call as an operation of a batch, if it may be coalesced. Requires `slot`. */

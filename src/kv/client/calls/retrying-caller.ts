@@ -184,7 +184,7 @@ export class RetryingCaller {
       slowestMs: 0,
     };
     const trace = activeTrace();
-    let base: string | undefined;
+    let base = call.prefer;
     for (;;) {
       if (identity.needsDiscovery) await this.#discover(call, state, signal);
       // Retries are not counted: they have waited already, and those for an unavailable shard would fill the window.

@@ -2,7 +2,15 @@
 
 import type { OpName } from '../../api/index.ts';
 import { AdminClient } from '../admin/admin-client.ts';
-import { BOOLEAN, checkedKey, checkOptions, FUNCTION, type KeyInput, type ValueInput } from '../arguments.ts';
+import {
+  CALL_OPTIONS,
+  checkedKey,
+  checkOptions,
+  checkType,
+  FUNCTION,
+  type KeyInput,
+  type ValueInput,
+} from '../arguments.ts';
 import type { ClientContext } from '../context.ts';
 import type {
   CallOptions,
@@ -31,6 +39,7 @@ import { asJson, decodeItem, decodeJson, decodePages, encodeJson } from './json.
 import { KeyCalls, PUT_OPTIONS, READ_OPTIONS } from './key-calls.ts';
 import { checkJsonRead } from './lock-keys.ts';
 import {
+  BOUNDS,
   checkListOptions,
   count,
   deleteRange,
@@ -40,7 +49,9 @@ import {
   type KeyBounds,
   LIST_JSON_OPTIONS,
   LIST_OPTIONS,
+  SINGLE_PAGE_OPTIONS,
 } from './ranges.ts';
+import { type View, withView } from './view.ts';
 
 /** The basic data methods of `QuorateClient`, on which updates, watches and locks are built. */
 export class KeyClient implements Record<Exclude<OpName, 'append'>, unknown> {
@@ -171,12 +182,12 @@ export class KeyClient implements Record<Exclude<OpName, 'append'>, unknown> {
   /**
    * Returns one page of keys in byte order, as they were at one instant. A page may be short or empty; only a null
    * cursor marks the end.
-   * @param options key range, page size and the cursor of the previous page
+   * @param options key range, page size, the cursor of the previous page, and a delimiter to list folders
    * @throws QuorateError if the cluster is unavailable until the deadline
    * @example const { items, cursor } = await client.listPage({ prefix: 'users/', pageSize: 50 });
    */
   async listPage(options: ListOptions & PageOptions = {}): Promise<ListedPage> {
-    checkListOptions(options, { ...LIST_OPTIONS, fingerprint: BOOLEAN });
+    checkListOptions(options, { ...LIST_OPTIONS, ...SINGLE_PAGE_OPTIONS });
     return fetchPage(this.#context, options);
   }
 
@@ -192,7 +203,8 @@ export class KeyClient implements Record<Exclude<OpName, 'append'>, unknown> {
   }
 
   /**
-   * Iterates over keys in byte order. Each page is a snapshot, and a key that exists throughout appears exactly once.
+   * Iterates over keys in byte order. Each page is the state at one instant, and a key that exists throughout appears
+   * exactly once. With `snapshot: true`, all pages are of the same instant.
    * Within `transact()`, use `tx.list()`: the commit does not check this call.
    * @param options key range, total limit, page size and consistency; the timeout applies per page
    * @throws QuorateError if a page cannot be fetched
@@ -221,13 +233,14 @@ export class KeyClient implements Record<Exclude<OpName, 'append'>, unknown> {
 
   /** Like `listPage()`, but parses the values as `listJson()` does. */
   async listPageJson<T = unknown>(options: ListJsonOptions<T> & PageOptions = {}): Promise<ListedPage<T>> {
-    checkListOptions(options, { ...LIST_JSON_OPTIONS, fingerprint: BOOLEAN });
+    checkListOptions(options, { ...LIST_JSON_OPTIONS, ...SINGLE_PAGE_OPTIONS });
     const page = await fetchPage(this.#context, options);
     return { ...page, items: page.items.map((item) => decodeItem(item, options)) };
   }
 
   /**
-   * Counts the keys of a range, with one request per 60,000 keys or so. Each request is a snapshot of its part.
+   * Counts the keys of a range, with one request per 60,000 keys or so. Each request sees its part at one instant,
+   * and with `snapshot: true` all see the same instant.
    * Within `transact()`, use `tx.count()`: the commit does not check this call.
    * @param options key range and consistency; the timeout applies per request
    * @throws QuorateError if a part cannot be counted
@@ -235,5 +248,21 @@ export class KeyClient implements Record<Exclude<OpName, 'append'>, unknown> {
    */
   count(options: CountOptions & ProgressOptions = {}): Promise<number> {
     return count(this.#context, options);
+  }
+
+  /**
+   * Runs `work` with a view of a range as it is now, and returns its result. The view does not change, and ends with `work`.
+   * @param range `{ prefix }`, `{ start, end }`, or `{}` for all keys that the token may read
+   * @param options the timeout applies per request
+   * @throws QuorateError `snapshot_expired` if a node that holds the view is lost, or after an hour
+   * @example const gap = await client.view({ prefix: 'shop/' }, async (view) =>
+   *   (await view.count({ prefix: 'shop/users/' })) - (await view.count({ prefix: 'shop/emails/' })));
+   */
+  async view<T>(range: KeyBounds, work: (view: View) => T | Promise<T>, options: CallOptions = {}): Promise<T> {
+    checkType('range', range, ['Object'], '; write { prefix } or { start, end }');
+    checkOptions(range, BOUNDS);
+    checkType('work', work, FUNCTION);
+    checkOptions(options, CALL_OPTIONS);
+    return withView(this.#context, range, work, options);
   }
 }

@@ -26,6 +26,7 @@ import type {
   PageOptions,
   ProgressOptions,
 } from '../types.ts';
+import { HeldSnapshot } from './held-snapshot.ts';
 import { READ_OPTIONS } from './key-calls.ts';
 import { readMode } from './operations.ts';
 
@@ -33,15 +34,15 @@ import { readMode } from './operations.ts';
 export type KeyBounds = Pick<CountOptions, 'prefix' | 'start' | 'end'>;
 
 export const BOUNDS: OptionTypes<KeyBounds> = { prefix: BYTES, start: BYTES, end: BYTES };
-const COUNT_OPTIONS: OptionTypes<CountOptions> = { ...BOUNDS, atomic: BOOLEAN, ...READ_OPTIONS };
-
-const PAGE_OPTIONS: OptionTypes<Omit<ListOptions, 'keysOnly'>> = {
-  ...COUNT_OPTIONS,
+const COUNT_OPTIONS: OptionTypes<CountOptions> = { ...BOUNDS, atomic: BOOLEAN, snapshot: BOOLEAN, ...READ_OPTIONS };
+export const PAGING_OPTIONS = {
   reverse: BOOLEAN,
   limit: NUMBER,
   pageSize: NUMBER,
   cursor: ['string', 'null'],
-};
+} as const;
+const PAGE_OPTIONS: OptionTypes<Omit<ListOptions, 'keysOnly'>> = { ...COUNT_OPTIONS, ...PAGING_OPTIONS };
+export const SINGLE_PAGE_OPTIONS: OptionTypes<PageOptions> = { fingerprint: BOOLEAN, delimiter: BYTES };
 export const LIST_OPTIONS: OptionTypes<ListOptions> = { ...PAGE_OPTIONS, keysOnly: BOOLEAN };
 export const LIST_JSON_OPTIONS = { ...PAGE_OPTIONS, parse: FUNCTION };
 
@@ -61,12 +62,21 @@ export function checkListOptions(
   }
 }
 
-function listCall(context: ClientContext, options: ListOptions & PageOptions, ...more: string[]) {
-  const { prefix, start, end, limit, pageSize, keysOnly, reverse, atomic, cursor } = options;
+export function boundsQuery({ prefix, start, end, delimiter }: KeyBounds & PageOptions): string[] {
+  return Object.entries({ prefix, start, end, delimiter }).flatMap(([name, bound]) =>
+    bound === undefined ? [] : `${name}=${encodeBytes(keyBytes(bound, name))}`,
+  );
+}
+
+function listCall(
+  context: ClientContext,
+  options: ListOptions & PageOptions,
+  held?: HeldSnapshot,
+  ...more: string[]
+): Call {
+  const { limit, pageSize, keysOnly, reverse, atomic, cursor } = options;
   const { query, headers } = readMode(context, options);
-  for (const [name, bound] of Object.entries({ prefix, start, end })) {
-    if (bound !== undefined) query.push(`${name}=${encodeBytes(keyBytes(bound, name))}`);
-  }
+  query.push(...boundsQuery(options));
   // In the HTTP API, `limit` is the size of one page.
   const pageLimit = limit === undefined ? pageSize : Math.min(limit, pageSize ?? MAX_PAGE_SIZE);
   if (pageLimit !== undefined) query.push(`limit=${pageLimit}`);
@@ -76,11 +86,25 @@ function listCall(context: ClientContext, options: ListOptions & PageOptions, ..
   if (options.fingerprint === true) query.push('fingerprint=true');
   const bound = typeof cursor === 'string';
   if (bound) query.push(`cursor=${encodeURIComponent(cursor)}`);
-  return { method: 'GET', path: '/v1/kv', query: [...query, ...more], headers, safety: 'read', bound } as const;
+  const call = { method: 'GET', path: '/v1/kv', query: [...query, ...more], headers, safety: 'read', bound } as const;
+  if (held !== undefined) return held.apply(call);
+  return options.snapshot === true ? { ...call, query: [...call.query, 'snapshot=true'] } : call;
 }
 
-export const fetchPage = async (context: ClientContext, options: ListOptions & PageOptions): Promise<ListedPage> =>
-  context.caller.call(listCall(context, options), options, readPage);
+/** Receives the snapshot that a request has opened. Without one, the snapshot stays until it expires. */
+type Hold = (snapshot: HeldSnapshot) => void;
+
+/** @param held the snapshot to read */
+export async function fetchPage(
+  context: ClientContext,
+  options: ListOptions & PageOptions,
+  held?: HeldSnapshot,
+  hold?: Hold,
+): Promise<ListedPage> {
+  return context.caller.call(listCall(context, options, held), options, (response, base) =>
+    readPage(response, hold && ((id) => hold(new HeldSnapshot(context, id, base)))),
+  );
+}
 
 interface CountedPage {
   readonly count: number;
@@ -88,46 +112,81 @@ interface CountedPage {
   readonly fingerprint?: string;
 }
 
-export const fetchCount = async (context: ClientContext, options: ListOptions & PageOptions): Promise<CountedPage> =>
-  context.caller.call(listCall(context, options, 'count_only=true'), options, (response) =>
+export const fetchCount = async (
+  context: ClientContext,
+  options: ListOptions & PageOptions,
+  held?: HeldSnapshot,
+): Promise<CountedPage> =>
+  context.caller.call(listCall(context, options, held, 'count_only=true'), options, (response) =>
     readView<CountedPage>(response, 'count'),
   );
 
-export async function count(context: ClientContext, options: CountOptions & ProgressOptions): Promise<number> {
+export async function count(
+  context: ClientContext,
+  options: CountOptions & ProgressOptions,
+  held?: HeldSnapshot,
+): Promise<number> {
   checkOptions(options, { ...COUNT_OPTIONS, onProgress: FUNCTION });
-  let total = 0;
-  let cursor: string | undefined;
-  do {
-    const part = await fetchCount(context, { ...options, cursor });
-    total += part.count;
-    options.onProgress?.(total);
-    cursor = part.cursor;
-  } while (cursor !== undefined);
-  return total;
+  const own = options.snapshot === true ? await openSnapshot(context, options, options) : undefined;
+  try {
+    let total = 0;
+    let cursor: string | undefined;
+    do {
+      const part = await fetchCount(context, { ...options, cursor }, held ?? own);
+      total += part.count;
+      options.onProgress?.(total);
+      cursor = part.cursor;
+    } while (cursor !== undefined);
+    return total;
+  } finally {
+    await own?.release();
+  }
+}
+
+export function openSnapshot(context: ClientContext, range: KeyBounds, options: CallOptions): Promise<HeldSnapshot> {
+  const call = { method: 'POST', path: '/v1/snapshots', query: boundsQuery(range), safety: 'read' } as const;
+  return context.caller.call(
+    call,
+    options,
+    (response, base) => new HeldSnapshot(context, readView<{ snapshot: string }>(response, 'snapshot').snapshot, base),
+  );
 }
 
 /**
  * @param mayGrow true if the caller does not see the pages. Without a `pageSize`, the first page is then small, in case
  *   the caller stops early, and the others are as large as possible, which costs a quarter as much per key.
+ * @param held the snapshot to read, which the caller releases
  */
 export async function* fetchPages(
   context: ClientContext,
   options: ListOptions,
   mayGrow = false,
+  held?: HeldSnapshot,
 ): AsyncGenerator<readonly ListedKey[], void, void> {
   let { cursor, limit, pageSize } = options;
-  do {
-    const page = await fetchPage(context, { ...options, cursor, limit, pageSize });
-    if (mayGrow) pageSize ??= MAX_PAGE_SIZE;
-    const { moved } = context.identity;
-    const items = page.items.slice(0, limit);
-    if (limit !== undefined) limit -= items.length;
-    yield items;
-    if (limit === 0) return;
-    cursor = page.cursor ?? undefined;
-    // Continuing in another cluster would combine pages into a list that neither cluster ever had.
-    if (cursor !== undefined && moved.aborted) throw clusterReplaced();
-  } while (cursor !== undefined);
+  let own = undefined as HeldSnapshot | undefined;
+  // A snapshot that the caller's cursor names may have other readers.
+  const opens = options.snapshot === true && typeof cursor !== 'string';
+  const hold: Hold = (snapshot) => {
+    own = snapshot;
+  };
+  try {
+    do {
+      const request = { ...options, cursor, limit, pageSize };
+      const page = await fetchPage(context, request, held ?? own, opens && own === undefined ? hold : undefined);
+      if (mayGrow) pageSize ??= MAX_PAGE_SIZE;
+      const { moved } = context.identity;
+      const items = page.items.slice(0, limit);
+      if (limit !== undefined) limit -= items.length;
+      yield items;
+      if (limit === 0) return;
+      cursor = page.cursor ?? undefined;
+      // Continuing in another cluster would combine pages into a list that neither cluster ever had.
+      if (cursor !== undefined && moved.aborted) throw clusterReplaced();
+    } while (cursor !== undefined);
+  } finally {
+    await own?.release();
+  }
 }
 
 export async function* flatten<T>(pages: AsyncIterable<readonly T[]>): AsyncGenerator<T, void, void> {

@@ -13,10 +13,9 @@ import { MAX_TXN_KEYS } from '../../api/limits/cluster-limits.ts';
 import type { KeyModes } from '../calls/key-turns.ts';
 import type { ClientContext } from '../context.ts';
 import { clientError, outOfRangeError, QuorateError } from '../errors.ts';
-import type { KeyClient } from '../keys/key-client.ts';
 import { checkNotLock } from '../keys/lock-keys.ts';
 import { type Operation, operations } from '../keys/operations.ts';
-import type { CallOptions, GetResult } from '../types.ts';
+import type { GetResult } from '../types.ts';
 
 export interface PendingWrites {
   readonly key: Buffer;
@@ -103,18 +102,16 @@ export function applied(state: Operation | null, write: Operation): Operation | 
 
 export class KeyUses {
   readonly #context: ClientContext;
-  readonly #client: KeyClient;
-  readonly #options: CallOptions;
+  readonly #get: (key: Buffer) => Promise<GetResult | null>;
   readonly #uses = new Map<string, KeyUse>();
   /** The appends to all logs, in order. */
   readonly #appends: Operation[] = [];
   readonly #readErrors = new Set<unknown>();
   #hasEnded = false;
 
-  constructor(context: ClientContext, client: KeyClient, options: CallOptions) {
+  constructor(context: ClientContext, get: (key: Buffer) => Promise<GetResult | null>) {
     this.#context = context;
-    this.#client = client;
-    this.#options = options;
+    this.#get = get;
   }
 
   /** The keys that have been read from the cluster. */
@@ -235,7 +232,7 @@ export class KeyUses {
   }
 
   async #read(use: KeyUse): Promise<GetResult | null> {
-    use.reading ??= this.#client.get(use.key, this.#options);
+    use.reading ??= this.#get(use.key);
     const stored = await this.tracked(use.reading);
     use.seen ??= { revision: stored?.revision ?? null, moved: this.#context.identity.moved };
     return stored;

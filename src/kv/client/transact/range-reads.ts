@@ -2,6 +2,7 @@
  * The ranges that one run of a `transact` function has read. Each page comes with a fingerprint, which the commit
  * compares. The function's own writes are merged into the stored keys.
  */
+
 import { boundedRange } from '../../api/data/key-range.ts';
 import { entryRange, positionOf } from '../../api/data/log-keys.ts';
 import type { KeyRange } from '../../api/index.ts';
@@ -16,6 +17,7 @@ import { fetchCount, fetchPage, MAX_PAGE_SIZE } from '../keys/ranges.ts';
 import { malformed } from '../responses.ts';
 import type { CallOptions, ListedKey, ListedPage } from '../types.ts';
 import { applied, type KeyUses, nameOf, type PendingWrites, stateOfStored } from './key-uses.ts';
+import { prefixOf, type ReadSource } from './read-source.ts';
 import type { TransactItem, TransactListOptions } from './scope.ts';
 
 interface RangeUse {
@@ -47,22 +49,19 @@ function rangeOf({ prefix = NOTHING, start = NOTHING, end = NOTHING }: TransactL
 const upTo = ({ start, end }: KeyRange, key: Buffer, reverse: boolean): KeyRange =>
   reverse ? { start: Buffer.from(key), end } : { start, end: Buffer.concat([key, Buffer.of(0)]) };
 
-function commonPrefix({ start, end }: KeyRange): Buffer {
-  const length = start.findIndex((byte, index) => byte !== end?.[index]);
-  return length < 0 ? start : start.subarray(0, length);
-}
-
 /** The keys that one run of the function has listed or counted. */
 export class RangeReads {
   readonly #context: ClientContext;
   readonly #keys: KeyUses;
   readonly #options: CallOptions;
+  readonly #source: ReadSource;
   readonly #uses: RangeUse[] = [];
   /** By fingerprint. `moved` aborts when the client leaves the cluster that responded. */
   readonly #pages = new Map<string, { readonly moved: AbortSignal }>();
   #pagedKeys = 0;
 
-  constructor(context: ClientContext, keys: KeyUses, options: CallOptions) {
+  constructor(context: ClientContext, keys: KeyUses, source: ReadSource, options: CallOptions) {
+    this.#source = source;
     this.#context = context;
     this.#keys = keys;
     this.#options = options;
@@ -106,7 +105,7 @@ export class RangeReads {
     let cursor: string | undefined;
     do {
       const request = { ...this.#request(range), cursor };
-      const page = await this.#keys.tracked(fetchCount(this.#context, request));
+      const page = await this.#keys.tracked(fetchCount(this.#context, request, this.#source.snapshotFor(range)));
       this.#addPage(page.fingerprint, page.count);
       total += page.count;
       cursor = page.cursor;
@@ -131,7 +130,7 @@ export class RangeReads {
 
   #record(range: KeyRange, covered: KeyRange, { prefix }: TransactListOptions): void {
     const queue = `${nameOf(range.start)}${SEPARATOR}${nameOf(range.end ?? NOTHING)}`;
-    const wideQueue = `${SEPARATOR}${SEPARATOR}${nameOf(prefix === undefined ? commonPrefix(range) : keyBytes(prefix))}`;
+    const wideQueue = `${SEPARATOR}${SEPARATOR}${nameOf(prefix === undefined ? prefixOf(range) : keyBytes(prefix))}`;
     this.#uses.push({ covered, queue, wideQueue });
   }
 
@@ -156,7 +155,9 @@ export class RangeReads {
       const deletions = cursor === null ? 0 : ahead.filter(({ writes }) => writes.at(-1)!.op === 'delete').length;
       const pageSize = Math.min(MAX_PAGE_SIZE, limit - items.length + deletions);
       const request = { ...this.#request(range), reverse, keysOnly, pageSize, cursor };
-      const page: ListedPage = await this.#keys.tracked(fetchPage(this.#context, request));
+      const page: ListedPage = await this.#keys.tracked(
+        fetchPage(this.#context, request, this.#source.snapshotFor(range)),
+      );
       this.#addPage(page.fingerprint, page.items.length);
       for (const stored of page.items) {
         while (items.length < limit && ahead.length > 0 && order(ahead[0]!, stored) < 0) add(null);

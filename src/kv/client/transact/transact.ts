@@ -5,7 +5,9 @@
  * The reads happen at different times, but the commit compares all of them at one instant. If they hold, the function
  * has seen exactly the state of that instant, and so could have run then. A key that was created and deleted in between
  * does not matter: the function saw only that it is missing, which is true again. The same holds for a range.
+ * A run that has read only a snapshot and writes nothing needs no commit; see read-source.ts.
  */
+
 import type { OpName } from '../../api/index.ts';
 import { abortable } from '../abort.ts';
 import { BOOLEAN, checkedKey, checkNoOptions, checkOptions, FUNCTION, NUMBER } from '../arguments.ts';
@@ -19,9 +21,11 @@ import type { KeyClient } from '../keys/key-client.ts';
 import { checkJsonRead } from '../keys/lock-keys.ts';
 import { COUNTER_OPTIONS, keyJson, type Operation, operationJson, operations, setsExpiry } from '../keys/operations.ts';
 import { BOUNDS, checkListOptions } from '../keys/ranges.ts';
+import { getIn } from '../keys/view.ts';
 import type { CallOptions } from '../types.ts';
 import { KeyUses, nameOf } from './key-uses.ts';
 import { RangeReads } from './range-reads.ts';
+import { ReadSource } from './read-source.ts';
 import type { TransactScope } from './scope.ts';
 
 const RANGE_OPTIONS = { ...BOUNDS, limit: NUMBER, reverse: BOOLEAN };
@@ -31,6 +35,7 @@ const LIST_OPTIONS = { ...RANGE_OPTIONS, keysOnly: BOOLEAN };
 class Attempt {
   readonly #context: ClientContext;
   readonly #options: CallOptions;
+  readonly #source: ReadSource;
   readonly #keys: KeyUses;
   readonly #ranges: RangeReads;
   /** The keys that the function has read or listed. A put keeps their expiry. */
@@ -102,17 +107,22 @@ class Attempt {
     },
   };
 
-  constructor(context: ClientContext, client: KeyClient, options: CallOptions) {
+  constructor(context: ClientContext, client: KeyClient, source: ReadSource, options: CallOptions) {
+    this.#source = source;
     this.#context = context;
     this.#options = options;
-    this.#keys = new KeyUses(context, client, options);
-    this.#ranges = new RangeReads(context, this.#keys, options);
+    this.#keys = new KeyUses(context, (key) => {
+      const snapshot = source.snapshotFor(key);
+      return snapshot === undefined ? client.get(key, options) : getIn(context, snapshot, key, options);
+    });
+    this.#ranges = new RangeReads(context, this.#keys, source, options);
   }
 
   /** Runs the function, and writes nothing yet. */
   async run<T>(work: (tx: TransactScope) => T | Promise<T>): Promise<Run<T>> {
     let result: T;
-    let writes: Operation[];
+    let writes: Operation[] = [];
+    await this.#source.beginRun();
     try {
       try {
         result = await abortable(Promise.resolve(work(this.#scope)), this.#options.signal);
@@ -121,6 +131,8 @@ class Attempt {
       }
       writes = await this.#keys.mergedWrites();
     } catch (error) {
+      if (this.#keys.isReadError(error) && hasCode(error, 'snapshot_expired'))
+        return { keys: new Map(), commit: async () => ({ conflict: null }) };
       // The function may have thrown because its reads were inconsistent, so they are validated, and it runs again if
       // they were. Two errors skip that: a failed read, which earlier reads cannot have caused, and the unknown outcome
       // of a write that the function made outside the transaction, which another run could apply twice.
@@ -129,6 +141,8 @@ class Attempt {
       return this.#runOf([], () => {
         throw error;
       });
+    } finally {
+      await this.#source.endRun(writes.length > 0);
     }
     return this.#runOf(writes, () => result);
   }
@@ -145,8 +159,8 @@ class Attempt {
   /** Applies the writes if all reads still hold, and resolves to whether they did. */
   async #commit(writes: readonly Operation[]): Promise<boolean> {
     const [keys, pages] = [this.#keys.reads, this.#ranges.reads];
-    // A single key or page without writes is consistent by itself, and needs no validation.
-    if (writes.length === 0 && keys.length + pages.length <= 1) return true;
+    // A single key, page or snapshot without writes is consistent by itself, and needs no validation.
+    if (writes.length === 0 && (keys.length + pages.length <= 1 || this.#source.isConsistent)) return true;
     // Revisions and fingerprints mean nothing in another cluster.
     const hasMoved = (): boolean => [...keys, ...pages].some(({ moved }) => moved.aborted);
     if (hasMoved()) return false;
@@ -175,6 +189,7 @@ export async function transact<T>(
   work: (tx: TransactScope) => T | Promise<T>,
   options: CallOptions,
 ): Promise<T> {
+  const source = new ReadSource(context, options);
   // Each request gets the full timeout: cutting the commit short would turn a conflict into an unknown outcome.
-  return new OptimisticCall(context, options).run(() => new Attempt(context, client, options).run(work));
+  return new OptimisticCall(context, options).run(() => new Attempt(context, client, source, options).run(work));
 }

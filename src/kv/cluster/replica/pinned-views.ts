@@ -100,6 +100,11 @@ export class PinnedViews<T extends View> {
     );
   }
 
+  /** Returns the open views with their ids, oldest first. */
+  entries(): (readonly [string, T])[] {
+    return [...this.#leases].flatMap(([id, { view }]) => (view === null ? [] : [[id, view] as const]));
+  }
+
   isPinned(shard: GroupId): boolean {
     return [...this.#leases.values()].some(({ replica }) => replica.group === shard);
   }

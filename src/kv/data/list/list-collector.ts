@@ -1,4 +1,5 @@
 /** Collects the shard pages of one list: decides which shards to read and how much of each, and keeps the responses. */
+
 import type { GroupId, NodeId } from '../../../raft/index.ts';
 import { countSlots, intersectSlots, SLOT_COUNT, type SlotRanges, subtractSlots } from '../../../shardctrl/index.ts';
 import { rangeUpTo } from '../../api/data/key-range.ts';
@@ -12,6 +13,7 @@ import { sessionIndexOf, stalenessBound } from '../routing/operation.ts';
 import { readShard } from '../snapshot-reads/replica-reads.ts';
 import type { Sample } from '../snapshot-reads/snapshot-read.ts';
 import type { SnapshotOptions } from '../snapshot-reads/snapshot-service.ts';
+import type { SnapshotPart } from '../views/view-methods.ts';
 import { bytesOf, ListCoverage, type MergedPage } from './list-coverage.ts';
 import { type ListMemory, PAGE_BYTES, READ_BYTES } from './list-memory.ts';
 import type { ListObstacles } from './list-obstacles.ts';
@@ -47,6 +49,8 @@ export interface ListCall {
   readonly deadline: Deadline;
   readonly retry: Retry;
   readonly isAtomic: boolean;
+  /** The views to read instead of the shards' present state. */
+  readonly views: readonly SnapshotPart[] | null;
 }
 
 /** Where a shard page was read, and why it ends where it does. */
@@ -87,8 +91,12 @@ export class ListCollector {
   }
 
   /** The shards that own missing slots. */
-  get missingShards() {
-    return this.#call.options.maps.ownersOf(this.missingSlots);
+  get missingShards(): readonly { readonly id: GroupId; readonly slots: SlotRanges }[] {
+    const { options, views } = this.#call;
+    if (views === null) return options.maps.ownersOf(this.missingSlots);
+    return views.flatMap(({ shard, slots }) =>
+      intersectSlots(slots, this.missingSlots).length > 0 ? { id: shard, slots } : [],
+    );
   }
 
   /** The size of what the shards have read for this list but not returned. */
@@ -103,11 +111,13 @@ export class ListCollector {
     this.#coverage ??= new ListCoverage(this.#slots, request.reverse);
     this.#obstacles.failedShards = [];
     if (map === null || deadline.remainingMs === 0) return;
-    const shardCount = Math.min(map.shards.length, countSlots(this.#slots));
+    const shardCount = Math.min((this.#call.views ?? map.shards).length, countSlots(this.#slots));
     const shards = this.missingShards;
     const share = shardShare(request, this.#stopAt, Math.min(shardCount, shards.length));
-    const wanted = request.limit <= MAX_CLIENT_LIMIT ? shardShare(request, this.#stopAt, 1) : share;
-    const isEstimated = this.#isEstimating && shardCount > 1;
+    // Every shard may have the same folders, so asking fewer shards for more would not fill such a page.
+    const isFilled = request.limit <= MAX_CLIENT_LIMIT && request.folders === undefined;
+    const wanted = isFilled ? shardShare(request, this.#stopAt, 1) : share;
+    const isEstimated = this.#isEstimating && shardCount > 1 && request.folders === undefined;
     // Pages of several shards pass a read barrier when they are confirmed, so the first round tries without one.
     const freshness = shardCount > 1 && isFirstRound ? 'lagging' : 'current';
     await Promise.all(
@@ -206,6 +216,8 @@ export class ListCollector {
   #read(shard: GroupId, range: PageRequest['request'], atomic: PageRequest['atomic'], count: PageRequest['count']) {
     const { options, request, context } = this.#call;
     const { client } = context.allowance ?? UNLIMITED;
+    const part = this.#call.views?.find((each) => each.shard === shard);
+    if (part !== undefined) return this.#readView(part, { shard, client, request: range, ...(count && { count }) });
     const maxStalenessMs = stalenessBound(request);
     const sessionIndex = sessionIndexOf(request, context, shard) ?? undefined;
     return readShard(
@@ -215,6 +227,14 @@ export class ListCollector {
       { shard, client, request: range, maxStalenessMs, sessionIndex, atomic, ...(count && { count }) },
       (replica) => maxStalenessMs !== null || hasReached(replica, sessionIndex ?? null),
     );
+  }
+
+  async #readView({ node, view }: SnapshotPart, page: Omit<PageRequest, 'timeoutMs' | 'maxStalenessMs'>) {
+    const build = (timeoutMs: number): PageRequest => ({ ...page, view, maxStalenessMs: null, timeoutMs });
+    const result = await this.#call.retry.request(node, listMethod, build);
+    if (result.kind !== 'reply') return null;
+    if (result.value === null) this.#obstacles.lostViewNode = node;
+    return result.value && { ...result.value, node };
   }
 
   #onPage(shard: GroupId, page: PageResponse & { readonly node: NodeId }, isCutShort: boolean): void {
@@ -235,9 +255,12 @@ export class ListCollector {
     const { options, request } = this.#call;
     const coverage = this.#coverage;
     if (coverage === null) return;
-    // If a slot has moved, two shards can both report it. Its keys cannot be taken out of a number.
-    if (page.counted && intersectSlots(page.served, subtractSlots(this.#slots, coverage.missing)).length > 0) {
-      if (intersectSlots(page.served, coverage.missing).length > 0) this.#recounts++;
+    // If a slot has moved, two shards can both report it. Its keys cannot be taken out of a number or a folder.
+    const isIndivisible = page.counted !== undefined || request.folders !== undefined;
+    if (isIndivisible && intersectSlots(page.served, subtractSlots(this.#slots, coverage.missing)).length > 0) {
+      if (intersectSlots(page.served, coverage.missing).length === 0) return;
+      if (page.counted) this.#recounts++;
+      else this.dropAll();
       return;
     }
     this.#skippedBytes += page.skippedBytes ?? 0;
@@ -258,7 +281,7 @@ const contendedAt = ({ parts }: Coverage, next: Buffer | null) =>
  * enough to trigger elections.
  */
 function shardShare(request: ListRangeRequest, stopAt: Buffer | null, shardCount: number): PageRequest['request'] {
-  const { limit, keysOnly, reverse } = request;
+  const { limit, keysOnly, reverse, folders } = request;
   const share = (total: number, min: number): number => Math.max(min, Math.ceil(total / shardCount));
   return {
     ...rangeUpTo(request, stopAt),
@@ -266,6 +289,7 @@ function shardShare(request: ListRangeRequest, stopAt: Buffer | null, shardCount
     maxBytes: Math.min(PAGE_BYTES, share(READ_BYTES, MIN_SHARE.bytes)),
     keysOnly,
     reverse,
+    ...(folders && { folders }),
   };
 }
 

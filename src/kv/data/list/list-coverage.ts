@@ -15,7 +15,8 @@ import {
   subtractSlots,
   unionSlots,
 } from '../../../shardctrl/index.ts';
-import { boundBefore } from '../../api/data/key-range.ts';
+import { folderOf } from '../../api/data/folders.ts';
+import { boundBefore, hasPrefix } from '../../api/data/key-range.ts';
 import type { ListItem, ListPage } from '../../storage/store/index.ts';
 
 /** The keys of `slots`, as far as one shard's page has them. */
@@ -38,6 +39,10 @@ export interface MergedPage<Item = ListItem> {
 /** Returns the size of the items' keys and values. */
 export const bytesOf = (items: readonly ListItem[]): number =>
   items.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
+
+/** Several shards can report one folder, and its keys are adjacent. */
+const isFirstOfFolder = (item: ListItem, i: number, all: readonly ListItem[]): boolean =>
+  item.folderBytes === undefined || i === 0 || !hasPrefix(all[i - 1]!.key, folderOf(item)!);
 
 export class ListCoverage<Item extends ListItem = ListItem, Source = void> {
   readonly #reverse: boolean;
@@ -136,10 +141,14 @@ export class ListCoverage<Item extends ListItem = ListItem, Source = void> {
       ),
     );
     const direction = this.#reverse ? -1 : 1;
+    const order = (a: Item, b: Item): number => direction * compareBytes(a.key, b.key);
     const all =
       runs.length === 1
         ? runs[0]!
-        : ([] as Item[]).concat(...runs).sort((a, b) => direction * compareBytes(a.key, b.key));
+        : ([] as Item[])
+            .concat(...runs)
+            .sort(order)
+            .filter(isFirstOfFolder);
     let bytes = 0;
     const count = all.findIndex(({ key, value }, i) => {
       bytes += key.length + value.length;

@@ -1,5 +1,5 @@
 /** Records what has delayed one list, so that its error can name the cause if it runs out of time. */
-import type { GroupId } from '../../../raft/index.ts';
+import type { GroupId, NodeId } from '../../../raft/index.ts';
 import { countSlots, type SlotRanges } from '../../../shardctrl/index.ts';
 import type { ApiError, RequestContext } from '../../api/index.ts';
 import { UNLIMITED } from '../../api/limits/allowance.ts';
@@ -16,6 +16,8 @@ export class ListObstacles {
   hasConflict = false;
   /** In some round, a replica was too busy with other lists to read its page. */
   hadBusyReplica = false;
+  /** A node that no longer has its view of the list's snapshot. */
+  lostViewNode: NodeId | null = null;
   readonly #context: RequestContext;
   readonly #shortagesAtStart: number;
 

@@ -4,52 +4,70 @@
  * the merged range has not changed, and those that do not are read again. See docs/design/snapshot-reads.md.
  */
 
-import { rangeUpTo } from '../../api/data/key-range.ts';
-import type { ListOutcome, ListRangeRequest, RequestContext } from '../../api/index.ts';
+import { shardName, slotOfKey } from '../../../shardctrl/index.ts';
+import { LIST_KEYS, rangeOf, rangeUpTo } from '../../api/data/key-range.ts';
+import type { ApiError, KvOutcome, ListOutcome, ListRangeRequest, RequestContext } from '../../api/index.ts';
 import { UNLIMITED } from '../../api/limits/allowance.ts';
 import { Deadline } from '../../cluster/rpc/deadline.ts';
-import { Retry, type RetryPolicy } from '../../cluster/rpc/retry.ts';
+import { Retry } from '../../cluster/rpc/retry.ts';
 import { type ListItem, nameRange } from '../../storage/store/index.ts';
 import { leaderlessBound } from '../routing/operation.ts';
+import { LIST_RETRY } from '../snapshot-reads/replica-reads.ts';
 import type { Conflict } from '../snapshot-reads/snapshot-methods.ts';
 import { SnapshotRead } from '../snapshot-reads/snapshot-read.ts';
 import type { SnapshotService } from '../snapshot-reads/snapshot-service.ts';
+import { expiredError, type SnapshotTable } from '../views/snapshot-table.ts';
+import type { ViewHolder } from '../views/view-holder.ts';
+import type { SnapshotPart } from '../views/view-methods.ts';
+import { boundAfterFolder, selectionOf } from './folder-pages.ts';
 import { type Coverage, type ListCall, ListCollector } from './list-collector.ts';
 import type { MergedPage } from './list-coverage.ts';
 import { ListMemory, PAGE_BYTES } from './list-memory.ts';
 import { ListObstacles } from './list-obstacles.ts';
 import { listMethod, PageReader } from './page-reader.ts';
 
-/** The timeout doubles after every second timeout, by which time more than one replica has been tried. */
-const RETRY: RetryPolicy = {
-  delayMs: 25,
-  maxDelayMs: 250,
-  leavesFrozenPeer: true,
-  attemptMs: (timeouts) => 2_000 * 2 ** Math.floor(timeouts / 2),
-};
-
 export class ListService {
   readonly #snapshots: SnapshotService;
+  readonly #table: SnapshotTable;
 
-  constructor(snapshots: SnapshotService) {
+  constructor(snapshots: SnapshotService, table: SnapshotTable, views: ViewHolder) {
     this.#snapshots = snapshots;
-    const pages = new PageReader(snapshots);
+    this.#table = table;
+    const pages = new PageReader(snapshots, views);
     snapshots.options.rpc.serve(listMethod, (request) => pages.read(request));
   }
 
   async list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome> {
-    const listing = new Listing(this.#snapshots, request, context);
+    const deadline = new Deadline(this.#snapshots.options.clock, context.timeoutMs, context.isCancelled);
+    const views = request.snapshot === undefined ? null : await this.#table.viewsOf(request.snapshot, request, context);
+    if (views?.ok === false) return { kind: 'failed', error: views.error };
+    const listing = new Listing(this.#snapshots, this.#table, {
+      request,
+      context,
+      deadline,
+      views: views?.value ?? null,
+    });
     try {
       return await listing.run();
     } finally {
       listing.release();
     }
   }
+
+  /** Reads a key in a snapshot, as a list of that key. The outcome names the shard that owns the key now. */
+  async getIn(snapshot: string, key: Buffer, context: RequestContext): Promise<KvOutcome> {
+    const range = rangeOf({ kind: 'key', bytes: key });
+    const page = await this.list({ ...LIST_KEYS, ...range, keysOnly: false, limit: 1, snapshot }, context);
+    if (page.kind === 'failed') return page;
+    const shard = shardName(this.#snapshots.options.maps.ownerOf(slotOfKey(key)));
+    return page.items[0] === undefined ? { kind: 'missing', shard } : { ...page.items[0], kind: 'found', shard };
+  }
 }
 
 /** Runs the rounds of one list. */
 class Listing {
   readonly #call: ListCall;
+  readonly #table: SnapshotTable;
   readonly #snapshot: SnapshotRead;
   readonly #memory: ListMemory;
   readonly #obstacles: ListObstacles;
@@ -61,12 +79,17 @@ class Listing {
   /** Writes up to this key are delayed for the list. Null means its whole range, and undefined that none are yet. */
   #barrierEnd: Buffer | null | undefined;
 
-  constructor(snapshots: SnapshotService, request: ListRangeRequest, context: RequestContext) {
+  constructor(
+    snapshots: SnapshotService,
+    table: SnapshotTable,
+    call: Pick<ListCall, 'request' | 'context' | 'deadline' | 'views'>,
+  ) {
     const { options } = snapshots;
-    const deadline = new Deadline(options.clock, context.timeoutMs, context.isCancelled);
-    const retry = new Retry(options, deadline, RETRY, context.span);
-    const isAtomic = request.consistency === 'linearizable' && request.atomic !== false;
-    this.#call = { options, request, context, deadline, retry, isAtomic };
+    const { request, context, deadline, views } = call;
+    const retry = new Retry(options, deadline, LIST_RETRY, context.span);
+    const isAtomic = views === null && request.consistency === 'linearizable' && request.atomic !== false;
+    this.#call = { options, request, context, deadline, retry, isAtomic, views };
+    this.#table = table;
     this.#snapshot = new SnapshotRead(snapshots, deadline, retry);
     this.#memory = new ListMemory(context.allowance ?? UNLIMITED);
     this.#obstacles = new ListObstacles(context);
@@ -75,12 +98,13 @@ class Listing {
   }
 
   async run(): Promise<ListOutcome> {
-    const { options, request, context, deadline, isAtomic } = this.#call;
+    const { options, request, context, deadline, isAtomic, views } = this.#call;
     const collector = this.#collector;
     let hasTime = true;
     while (hasTime) {
       if (options.maps.levelError !== null) return { kind: 'failed', error: options.maps.levelError };
-      if (!options.outages.isEmpty) {
+      // A view needs no leader, and has no locks.
+      if (views === null && !options.outages.isEmpty) {
         const shards = collector.missingShards.map(({ id }) => id);
         // A page ends before a locked key, so the lock matters only once the list can get no further.
         const locks = this.#obstacles.lockedShard === null ? [] : options.outages.locks.within(request);
@@ -109,7 +133,8 @@ class Listing {
           continue;
         }
       }
-      if (options.maps.restoreError !== null) return { kind: 'failed', error: options.maps.restoreError };
+      const error = views === null ? options.maps.restoreError : this.#lossOf(views);
+      if (error !== null) return { kind: 'failed', error };
       hasTime = await this.#awaitShards();
     }
     return { kind: 'failed', error: this.#obstacles.timeoutError(options, collector.missingSlots) };
@@ -118,6 +143,18 @@ class Listing {
   release(): void {
     this.#snapshot.release();
     this.#memory.release();
+  }
+
+  /** Returns the error for a snapshot of which a view is lost, or null. No other replica has pinned the same state. */
+  #lossOf(views: readonly SnapshotPart[]): ApiError | null {
+    const { lostViewNode, failedShards } = this.#obstacles;
+    if (lostViewNode !== null)
+      return expiredError(`${lostViewNode} has restarted, has lost a replica, or was short of disk space or memory`)
+        .error;
+    const silent = views.find(({ shard, node }) => failedShards.includes(shard) && !this.#table.responds(node));
+    return silent === undefined
+      ? null
+      : expiredError(`${silent.node}, which holds a part of it, does not respond`).error;
   }
 
   /** Pages from before and after a restore would together show only part of the restored keys. */
@@ -133,7 +170,7 @@ class Listing {
     this.#collector.stopAtFirstLock(coverage);
     const parts = [...coverage.parts];
     if (parts.length === 1 && parts[0]!.source.isSettled) return [];
-    const selection = nameRange(rangeUpTo(this.#call.request, page.next));
+    const selection = selectionOf(this.#call.request, page);
     const verdicts = await this.#snapshot.confirm(
       parts.map(({ source: { shard, node, index }, slots }) => ({ shard, node, index, slots, selection })),
     );
@@ -180,6 +217,7 @@ class Listing {
     this.#memory.recordNeed(2 * coverage.bytes + this.#collector.skippedBytes);
     if (this.#call.isAtomic) this.#snapshot.count('list');
     const counted = coverage.parts.reduce((sum, { source }) => sum + (source.counted?.keys ?? 0), 0);
-    return { kind: 'page', ...page, ...(counted > 0 && { counted }) };
+    const next = boundAfterFolder(this.#call.request, page);
+    return { kind: 'page', items: page.items, next, ...(counted > 0 && { counted }) };
   }
 }

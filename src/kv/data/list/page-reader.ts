@@ -12,10 +12,12 @@ import { readState } from '../../cluster/replica/state-access.ts';
 import { Deadline } from '../../cluster/rpc/deadline.ts';
 import { Semaphore } from '../../cluster/rpc/semaphore.ts';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
-import { type KvStateMachine, type ListPage, type ListRequest, nameRange } from '../../storage/store/index.ts';
+import { type ListPage, type ListRequest, nameRange, type RecordSource } from '../../storage/store/index.ts';
+import { goneKeys } from '../snapshot-reads/gone-keys.ts';
 import { matcherOf } from '../snapshot-reads/snapshot-methods.ts';
 import { isFresh, type SnapshotService } from '../snapshot-reads/snapshot-service.ts';
-import { goneKeys } from './gone-keys.ts';
+import type { ViewHolder } from '../views/view-holder.ts';
+import { type ViewReference, viewSchema } from '../views/view-methods.ts';
 
 /** Limit on concurrent page reads on this node, including those for peers. */
 const MAX_READS = 4;
@@ -49,6 +51,8 @@ export interface PageRequest {
   readonly atomic?: 'current' | 'lagging' | undefined;
   /** Present if keys may be counted instead of listed. */
   readonly count?: CountShare | undefined;
+  /** Present to read a view of a snapshot. A null response then means that the view is lost. */
+  readonly view?: ViewReference | undefined;
   readonly timeoutMs: number;
 }
 
@@ -65,15 +69,9 @@ export interface PageResponse extends ListPage {
   readonly isBusy?: true | undefined;
 }
 
-const BUSY: PageResponse = {
-  items: [],
-  served: NO_SLOTS,
-  next: null,
-  position: '',
-  index: 0,
-  isSettled: false,
-  isBusy: true,
-};
+/** The fields of a response that has not been read from a replica's present state. */
+const NO_POSITION = { position: '', index: 0, isSettled: false } as const;
+const BUSY: PageResponse = { items: [], served: NO_SLOTS, next: null, ...NO_POSITION, isBusy: true };
 
 export const bytes = z
   .instanceof(Uint8Array)
@@ -89,11 +87,13 @@ const requestSchema: z.ZodType<PageRequest> = z.object({
     maxBytes: z.number(),
     keysOnly: z.boolean(),
     reverse: z.boolean().optional(),
+    folders: z.object({ prefixBytes: z.number(), delimiter: bytes }).optional(),
   }),
   maxStalenessMs: z.number().nullable(),
   sessionIndex: z.number().optional(),
   atomic: z.enum(['current', 'lagging']).optional(),
   count: z.object({ maxKeys: z.number(), expiryMs: z.number() }).optional(),
+  view: viewSchema.optional(),
   timeoutMs: z.number(),
 });
 
@@ -104,6 +104,7 @@ export const listItemSchema = z.object({
   revision: z.number(),
   version: z.number(),
   expiresMs: z.number(),
+  folderBytes: z.number().optional(),
   lease: z.string().optional(),
   stamp: z
     .object({
@@ -142,17 +143,27 @@ type InTurn = (queue: Semaphore, readPage: () => Promise<ListPage>) => Promise<L
 
 export class PageReader {
   readonly #snapshots: SnapshotService;
+  readonly #views: ViewHolder;
   readonly #reads = new Semaphore(MAX_READS);
   readonly #counts = new Semaphore(MAX_COUNTS);
   /** A cached page needs no I/O, so a queue of such reads would otherwise block the event loop until it is empty. */
   readonly #turnBudget: TurnBudget;
 
-  constructor(snapshots: SnapshotService) {
+  constructor(snapshots: SnapshotService, views: ViewHolder) {
     this.#snapshots = snapshots;
+    this.#views = views;
     this.#turnBudget = new TurnBudget(snapshots.options.clock);
   }
 
-  async read(list: PageRequest): Promise<PageResponse | null> {
+  read(list: PageRequest): Promise<PageResponse | null> {
+    if (list.view === undefined) return this.#readReplica(list);
+    return this.#views.read(list.view, async (source) => {
+      const page = await this.#readInTurn(source, list, list.request, () => true);
+      return page === 'busy' ? BUSY : { ...page!, ...NO_POSITION };
+    });
+  }
+
+  async #readReplica(list: PageRequest): Promise<PageResponse | null> {
     const { host, clock, clusterClock, maps } = this.#snapshots.options;
     const replica = host.get(list.shard);
     if (replica === undefined || replica.halted) return null;
@@ -172,31 +183,18 @@ export class PageReader {
     const page = await readState(host, replica, async (machine) => {
       const blocker = staleMs === null ? await awaitRangeUnlock(clock, replica, request) : null;
       const locked = blocker?.bound ?? null;
-      let hadTurn = false;
-      // Queue for at most half of the timeout, leaving the rest for the read.
-      const queueing = new Deadline(clock, list.timeoutMs / 2);
-      const inTurn: InTurn = (queue, readPage) => {
-        hadTurn = false;
-        return queue.run(list.client, queueing, async (waited) => {
-          hadTurn = true;
-          const tooOld = waited && staleMs !== null && !replica.isLeader && replica.stalenessMs() > staleMs;
-          // A state machine that has failed or was replaced may have applied only part of a round of entries.
-          if (tooOld || replica.failure !== null || replica.machine !== machine) return null;
-          const page = await host.disk.track('state', readPage());
-          this.#turnBudget.spend(estimatedMs(page));
-          if (!this.#turnBudget.hasTime) await this.#turnBudget.nextTurn();
-          return page;
-        });
+      const isReadable = (hasWaited: boolean): boolean => {
+        const tooOld = hasWaited && staleMs !== null && !replica.isLeader && replica.stalenessMs() > staleMs;
+        // A state machine that has failed or was replaced may have applied only part of a round of entries.
+        return !tooOld && replica.failure === null && replica.machine === machine;
       };
       if (replica.halted || replica.machine !== machine) return null;
       const index = atomic === undefined ? 0 : this.#snapshots.mark(replica, list.timeoutMs);
       const lockedAtMark = atomic === 'current' ? [...machine.txns.locks.keys()] : [];
       // The page ends before a key that stays locked.
       const range = { ...request, ...rangeUpTo(request, locked) };
-      const read = await (list.count === undefined
-        ? inTurn(this.#reads, () => machine.listPage(range))
-        : this.#count(machine, { ...range, ...list.count }, list.timeoutMs, inTurn));
-      if (read === null) return hadTurn ? null : BUSY;
+      const read = await this.#readInTurn(machine, list, range, isReadable);
+      if (read === null || read === 'busy') return read && BUSY;
       const next = read.next ?? locked;
       // A transaction that had a lock when the page was read may have committed before a write that the page shows.
       const wasUnlocked = (): boolean => {
@@ -213,17 +211,45 @@ export class PageReader {
     if (page === null || !page.items.some(({ expiresMs }) => expiresMs !== 0 && expiresMs <= overdueMs)) return page;
     if (isGone !== null) return { ...page, items: page.items.filter((item) => !isGone(item)) };
     if (!replica.isLeader || needsBarrier) return null;
-    return this.read({ ...list, sessionIndex: undefined, atomic: atomic && 'current' });
+    return this.#readReplica({ ...list, sessionIndex: undefined, atomic: atomic && 'current' });
   }
 
-  async #count(machine: KvStateMachine, range: ListRequest & CountShare, timeoutMs: number, inTurn: InTurn) {
+  /** Resolves to null if the source is no longer readable when the client's turn comes. */
+  async #readInTurn(
+    source: RecordSource,
+    list: PageRequest,
+    range: ListRequest,
+    isReadable: (hasWaited: boolean) => boolean,
+  ): Promise<ListPage | 'busy' | null> {
+    const { host, clock } = this.#snapshots.options;
+    let hadTurn = false;
+    // Queue for at most half of the timeout, leaving the rest for the read.
+    const queueing = new Deadline(clock, list.timeoutMs / 2);
+    const inTurn: InTurn = (queue, readPage) => {
+      hadTurn = false;
+      return queue.run(list.client, queueing, async (hasWaited) => {
+        hadTurn = true;
+        if (!isReadable(hasWaited)) return null;
+        const page = await host.disk.track('state', readPage());
+        this.#turnBudget.spend(estimatedMs(page));
+        if (!this.#turnBudget.hasTime) await this.#turnBudget.nextTurn();
+        return page;
+      });
+    };
+    const page = await (list.count === undefined
+      ? inTurn(this.#reads, () => source.listPage(range))
+      : this.#count(source, { ...range, ...list.count }, list.timeoutMs, inTurn));
+    return page ?? (hadTurn ? null : 'busy');
+  }
+
+  async #count(source: RecordSource, range: ListRequest & CountShare, timeoutMs: number, inTurn: InTurn) {
     const deadline = new Deadline(this.#snapshots.options.clock, timeoutMs * SCAN_TIME_SHARE);
     const limit = Math.ceil(range.limit * SAMPLE_SHARE);
-    const page = await inTurn(this.#reads, () => machine.listPage({ ...range, limit }));
+    const page = await inTurn(this.#reads, () => source.listPage({ ...range, limit }));
     if (page === null || page.next === null) return page;
     // Rounded to a power of two, so that shards with similar values count equally far.
     const rowBytes = 2 ** Math.ceil(Math.log2((page.skippedBytes ?? 1) / Math.max(1, page.items.length)));
     const maxKeys = Math.min(range.maxKeys, Math.ceil(MAX_COUNT_BYTES / rowBytes));
-    return inTurn(this.#counts, () => machine.countPage({ ...range, maxKeys, hasTime: () => !deadline.isExpired() }));
+    return inTurn(this.#counts, () => source.countPage({ ...range, maxKeys, hasTime: () => !deadline.isExpired() }));
   }
 }

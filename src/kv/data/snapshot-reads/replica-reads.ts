@@ -3,9 +3,17 @@ import type { GroupId, NodeId, Replica } from '../../../raft/index.ts';
 import { shardName } from '../../../shardctrl/index.ts';
 import type { ApiError } from '../../api/index.ts';
 import type { Deadline } from '../../cluster/rpc/deadline.ts';
-import type { Retry } from '../../cluster/rpc/retry.ts';
+import type { Retry, RetryPolicy } from '../../cluster/rpc/retry.ts';
 import type { RpcMethod } from '../../cluster/rpc/typed-rpc.ts';
 import type { SnapshotOptions } from './snapshot-service.ts';
+
+/** The timeout doubles after every second timeout, by which time more than one replica has been tried. */
+export const LIST_RETRY: RetryPolicy = {
+  delayMs: 25,
+  maxDelayMs: 250,
+  leavesFrozenPeer: true,
+  attemptMs: (timeouts) => 2_000 * 2 ** Math.floor(timeouts / 2),
+};
 
 /**
  * Makes one attempt to read a shard. Resolves to the response and its node, or to null.

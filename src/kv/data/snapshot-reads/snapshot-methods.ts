@@ -5,9 +5,12 @@ import { slots } from '../../cluster/replica/shard-methods.ts';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
 import { isInRanges } from '../../storage/store/index.ts';
 
-const range = z.object({ start: z.string(), end: z.string() });
+export const nameRangeSchema = z.object({ start: z.string(), end: z.string() });
 /** A range or a set of keys, in the form of `LockKey.name`. A set can have further ranges from feature level 5 on. */
-const selection = z.union([range, z.object({ names: z.array(z.string()), ranges: z.array(range).optional() })]);
+const selection = z.union([
+  nameRangeSchema,
+  z.object({ names: z.array(z.string()), ranges: z.array(nameRangeSchema).optional() }),
+]);
 export type Selection = z.infer<typeof selection>;
 
 export function matcherOf(keys: Selection): KeyMatcher {
@@ -24,19 +27,23 @@ const verdict = z.object({ conflict: z.enum(CONFLICTS).nullable(), clockMs: z.nu
 /** The reader compares `clockMs`, the shard's clock, with the expiry times that it has read. */
 export type Verdict = z.infer<typeof verdict>;
 
-function method<Kind extends string, Shape extends z.ZodRawShape, T>(kind: Kind, request: Shape, value: z.ZodType<T>) {
+export function snapshotMethod<Kind extends string, Shape extends z.ZodRawShape, T>(
+  kind: Kind,
+  request: Shape,
+  value: z.ZodType<T>,
+) {
   return defineMethod(Method.Snapshot, z.object({ kind: z.literal(kind), ...request }), value);
 }
 
 export const snapshotMethods = {
   /** The response is null if the replica passed no read barrier. */
-  confirm: method(
+  confirm: snapshotMethod(
     'confirm',
     { shard: z.number(), index: z.number(), selection, slots, timeoutMs: z.number() },
     verdict.nullable(),
   ),
   /** Responds once the writes that were in flight have ended, or after `drainMs`. */
-  setBarrier: method(
+  setBarrier: snapshotMethod(
     'hold',
     {
       reader: z.string(),
@@ -50,10 +57,10 @@ export const snapshotMethods = {
     z.null(),
   ),
   /** Responds once earlier reservations and the writes in flight have ended, with true if there were such reservations. */
-  reserve: method(
+  reserve: snapshotMethod(
     'reserve',
     { reader: z.string(), names: z.array(z.string()), shards: z.array(z.number()), durationMs: z.number() },
     z.boolean(),
   ),
-  release: method('release', { reader: z.string() }, z.null()),
+  release: snapshotMethod('release', { reader: z.string() }, z.null()),
 };

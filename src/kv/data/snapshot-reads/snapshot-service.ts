@@ -53,9 +53,11 @@ function hasLocks({ txns }: KvStateMachine, matches: KeyMatcher): boolean {
   return false;
 }
 
+const noReads = () => ({ direct: 0, repeated: 0, held: 0 });
+
 export class SnapshotService {
   /** Counts this node's completed reads: those that took one round, several rounds, or had to delay writes. */
-  readonly reads = { list: { direct: 0, repeated: 0, held: 0 }, txn: { direct: 0, repeated: 0, held: 0 } };
+  readonly reads = { list: noReads(), txn: noReads(), snapshot: noReads() };
   readonly conflicts: Record<Conflict, number> = { written: 0, locked: 0, expired: 0, moved: 0, forgotten: 0 };
   readonly options: SnapshotOptions;
   readonly #transactionsEnded: (matches: KeyMatcher) => Promise<unknown>;

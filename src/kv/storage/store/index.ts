@@ -26,11 +26,13 @@ export { deleteAtRevision } from './commands/delete-keys.ts';
 export { type DueRecord, type ExpireCommand, RECORDS_PER_PACK } from './commands/expire.ts';
 export { IDEMPOTENCY_TTL_MS, MAX_TIMESTAMP_LAG_MS, RETRY_PERIOD_MS } from './commands/idempotency.ts';
 export type { PinnedRecords } from './commands/list.ts';
+export type { RecordSource, RecordView } from './commands/record-view.ts';
 export { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from './format/command-fields.ts';
 export { decodeChanges, decodeCommits, decodeEvents, type HistoryEvent } from './format/event-codec.ts';
 export {
   hasNameIn,
   isInRanges,
+  keyRangeOf,
   type LockRange,
   lockRange,
   type NameRange,

@@ -43,6 +43,7 @@ import {
 } from './commands/expire.ts';
 import { IdempotencySweep, rebuildFilter } from './commands/idempotency-scans.ts';
 import { listPage, type PinnedRecords, pinRecords, type ServedSlots, servedSlotsOf } from './commands/list.ts';
+import { RecordView } from './commands/record-view.ts';
 import { trim } from './commands/trim.ts';
 import { EntryLoader } from './entry-loader.ts';
 import { TAG_AT } from './format/command-fields.ts';
@@ -436,6 +437,10 @@ export class KvStateMachine implements StateMachine {
 
   rebuildFilter(job: ThrottledJob): Promise<void> {
     return rebuildFilter(this.#opened, this.#rows, job);
+  }
+
+  openRecordView(appliedIndex: number): RecordView {
+    return new RecordView(this.#opened, this.#rows, this.#servedNow(), appliedIndex);
   }
 
   openBackupView(appliedIndex: number): BackupView {

@@ -67,8 +67,8 @@ export function transactionMetrics(node: MetricSources): Metric[] {
   ];
 }
 
-export const snapshotReadMetrics = ({ snapshots }: MetricSources): Metric[] => [
-  counter('quorate_snapshot_reads_total', 'Atomic list pages and read-only transactions that this node served', () =>
+export const snapshotReadMetrics = ({ snapshots, openSnapshots, viewHolder }: MetricSources): Metric[] => [
+  counter('quorate_snapshot_reads_total', 'Atomic list pages, read-only transactions and snapshots of this node', () =>
     Object.entries(snapshots.reads).flatMap(([kind, paths]) =>
       Object.entries(paths).map(([path, count]): Series => [{ kind, path }, count]),
     ),
@@ -80,6 +80,10 @@ export const snapshotReadMetrics = ({ snapshots }: MetricSources): Metric[] => [
     'quorate_snapshot_read_delayed_writes_total',
     'Writes that waited on this node for such a read',
     () => snapshots.options.heldWrites.delayed,
+  ),
+  gauge('quorate_snapshots_open', 'Snapshots that clients have opened on this node', () => openSnapshots.size),
+  counter('quorate_snapshot_views_dropped_total', 'Views of snapshots that took too much disk space or memory', () =>
+    byLabel('cause', viewHolder.dropped),
   ),
 ];
 

@@ -1,4 +1,5 @@
 /** The components that the metrics of a node read, and helpers for series per replica. */
+
 import type { Replica } from '../../../raft/index.ts';
 import { CONTROLLER_GROUP, groupLabel } from '../../../shardctrl/index.ts';
 import type { AdminService } from '../../api/index.ts';
@@ -11,6 +12,8 @@ import type { Coordination } from '../../data/lease/coordination.ts';
 import type { Router } from '../../data/routing/router.ts';
 import type { SnapshotService } from '../../data/snapshot-reads/snapshot-service.ts';
 import type { Transactions } from '../../data/txn/transactions.ts';
+import type { SnapshotTable } from '../../data/views/snapshot-table.ts';
+import type { ViewHolder } from '../../data/views/view-holder.ts';
 import type { WatchService } from '../../data/watch/watch-service.ts';
 import type { LoadMeter } from '../../reshard/load/load-meter.ts';
 import type { KvStateMachine } from '../../storage/store/index.ts';
@@ -29,6 +32,8 @@ export interface MetricSources
   readonly rateController: RateController;
   readonly load: LoadMeter;
   readonly snapshots: SnapshotService;
+  readonly openSnapshots: SnapshotTable;
+  readonly viewHolder: ViewHolder;
   readonly transactions: Transactions;
   readonly watches: WatchService;
   readonly coordination: Coordination;

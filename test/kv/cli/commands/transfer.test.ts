@@ -180,6 +180,36 @@ test('import closes a file that it has not read', async () => {
 });
 
 describe('export', () => {
+  const listed = { items: [{ key: 'a', key_encoding: 'utf8', value: '1', encoding: 'utf8', ...WRITTEN }] };
+  const modesOf = (requests: readonly RecordedRequest[]) =>
+    requests.flatMap(({ method, target }) => /snapshot=true|atomic=false/.exec(target)?.[0] ?? method);
+
+  test('reads a snapshot and releases it, unless it is told not to', async () => {
+    const reply = () => json(200, { ...listed, snapshot: 'id' });
+    expect(modesOf((await runAgainst(reply, ['export'])).requests)).toEqual(['snapshot=true', 'DELETE']);
+    expect(modesOf((await runAgainst(reply, ['export', '--no-snapshot'])).requests)).toEqual(['atomic=false']);
+  });
+
+  test.each([
+    [409, 'upgrade_required'],
+    [400, 'invalid_argument'],
+  ] as const)('warns and reads page by page after %d %s', async (status, code) => {
+    const reply = ({ target }: RecordedRequest) =>
+      target.includes('snapshot') ? problem(status, code, 'no snapshots') : json(200, listed);
+    const { exit, out, err } = await runAgainst(reply, ['export']);
+    expect([exit, JSON.parse(out).key, err]).toEqual([0, 'a', expect.stringContaining('page by page')]);
+  });
+
+  test('fails if the snapshot is lost, and names the alternative', async () => {
+    const reply = ({ target }: RecordedRequest) =>
+      target.includes('cursor')
+        ? problem(410, 'snapshot_expired', 'lost')
+        : json(200, { ...listed, cursor: 'next', snapshot: 'id' });
+    const { exit, out, err } = await runAgainst(reply, ['export']);
+    expect([exit, err]).toEqual([1, expect.stringContaining('--no-snapshot')]);
+    expect(() => JSON.parse(out)).toThrow();
+  });
+
   const NOW_MS = 1_900_000_000_000;
   const item = { key: 'k', key_encoding: 'utf8', value: 'v', encoding: 'utf8', content_type: 'a/b', ...WRITTEN };
   const withTtl = ({ target }: RecordedRequest) =>

@@ -48,6 +48,11 @@ export class FakeKv implements KvService {
   logs = new Proxy({} as KvService['logs'], {
     get: () => async () => ({ ok: false, error: { code: 'unavailable', detail: 'no logs' } }),
   });
+  /** And snapshots. */
+  snapshots = new Proxy({} as KvService['snapshots'], {
+    get: () => async () => ({ ok: false, error: { code: 'unavailable', detail: 'no snapshots' } }),
+  });
+  getIn = async (): Promise<KvOutcome> => ({ kind: 'failed', error: { code: 'unavailable', detail: 'no snapshots' } });
   readonly records = new Map<string, Stored>();
   readonly requests: { request: KvRequest; context: RequestContext }[] = [];
   readonly lists: { request: ListRangeRequest; context: RequestContext }[] = [];

@@ -4,6 +4,7 @@ import type { Argv } from 'yargs';
 import { logOf } from '../../../api/data/log-keys.ts';
 import { isMirrorKey } from '../../../api/data/mirror-keys.ts';
 import { MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.ts';
+import { hasCode } from '../../../client/errors.ts';
 import type { ListedKey, QuorateClient } from '../../../client/index.ts';
 import { readClockOffset } from '../../../tools/cluster-time.ts';
 import { ExportTally, markOf } from '../../../tools/import/export-marks.ts';
@@ -11,6 +12,7 @@ import { nullIfDenied, readLogEnd, UNTIMED_ENTRY } from '../../../tools/logs/cou
 import { LateEntries } from '../../../tools/logs/unstamped-logs.ts';
 import { booleanOption, ENC_OPTION, type GlobalOptions } from '../../args/options.ts';
 import { parseKey } from '../../args/values.ts';
+import { reworded } from '../../common/errors.ts';
 import { warn, write } from '../../common/output.ts';
 import { itemFields, plural } from '../../render/format.ts';
 import { withKeyProgress } from '../../render/progress-line.ts';
@@ -84,6 +86,29 @@ async function writeLines(produce: (add: (lines: readonly Line[]) => Promise<voi
   if (isOpen) await write(`,"export_end":${JSON.stringify(tally.end)}}\n`);
 }
 
+/** The errors of a cluster that has no snapshots yet. A node of release 0.7.0 rejects the parameter. */
+const BEFORE_UPGRADE = ['upgrade_required', 'invalid_argument'] as const;
+
+/** Yields the pages to export. An export must keep working while the cluster is being upgraded. */
+async function* pagesOf(
+  client: QuorateClient,
+  prefix: Uint8Array,
+  snapshot: boolean,
+): AsyncGenerator<readonly ListedKey[]> {
+  let hasBegun = false;
+  try {
+    for await (const page of client.listPages({ prefix, pageSize: PAGE_SIZE, snapshot, atomic: snapshot })) {
+      hasBegun = true;
+      yield page;
+    }
+  } catch (error) {
+    if (hasCode(error, 'snapshot_expired')) throw reworded(error, (line) => `${line}, or pass --no-snapshot`);
+    if (!snapshot || hasBegun || !BEFORE_UPGRADE.some((code) => hasCode(error, code))) throw error;
+    warn('the cluster has no snapshots until its upgrade is finalized; exporting page by page');
+    yield* pagesOf(client, prefix, false);
+  }
+}
+
 export const exportCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'export [prefix]',
@@ -92,6 +117,7 @@ export const exportCommand = (yargs: Argv<GlobalOptions>) =>
       command
         .positional('prefix', { type: 'string', describe: 'Export only keys with this prefix' })
         .option('enc', ENC_OPTION)
+        .option('snapshot', booleanOption('Export the keys as of one instant (--no-snapshot reads page by page)', true))
         .option(
           'absolute-expiry',
           booleanOption('Write times of expiry (--no-absolute-expiry writes the remaining TTLs)', true),
@@ -107,7 +133,7 @@ export const exportCommand = (yargs: Argv<GlobalOptions>) =>
             const format = args.absoluteExpiry ? withExpiryTimes(client) : null;
             const late = new LateEntries(client, Buffer.from(prefix));
             const stamped = withEntryStamps(client, Buffer.from(prefix));
-            for await (const page of client.listPages({ prefix, pageSize: PAGE_SIZE, atomic: false })) {
+            for await (const page of pagesOf(client, prefix, args.snapshot)) {
               const items = await stamped(
                 (await late.omitFrom(page)).filter(({ key, lease }) => lease === undefined && !isMirrorKey(key)),
               );

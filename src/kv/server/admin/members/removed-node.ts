@@ -36,6 +36,9 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
       ...kv,
       leases: guarded(kv.leases),
       logs: guarded(kv.logs),
+      snapshots: guarded(kv.snapshots),
+      getIn: async (snapshot, key, context) =>
+        removal.reason === null ? kv.getIn(snapshot, key, context) : failed(removal.reason),
       readKeys: async (request, context) =>
         removal.reason === null ? kv.readKeys(request, context) : failed(removal.reason).error,
       messages: {

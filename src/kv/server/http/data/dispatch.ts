@@ -27,7 +27,6 @@ import {
   type DataRoute,
   KEY_PATH,
   KEY_PREFIX,
-  LEASE_PATH,
   LEASE_PREFIX,
   LOCK_PATH,
   LOCK_PREFIX,
@@ -62,7 +61,7 @@ export function resourceOf(target: string): Resource | undefined {
   if (target.startsWith(KEY_PREFIX)) return RESOURCES.get(KEY_PATH);
   if (target.startsWith(LOCK_PREFIX)) return RESOURCES.get(LOCK_PATH);
   if (target.startsWith(LOG_PREFIX)) return RESOURCES.get(LOG_PATH);
-  return RESOURCES.get(target.slice(0, pathEnd(target)).replace(/^\/v1\/leases\/[^/]+/, LEASE_PATH));
+  return RESOURCES.get(target.slice(0, pathEnd(target)).replace(/^(\/v1\/(?:leases|snapshots)\/)[^/]+/, '$1{id}'));
 }
 
 /** A request that is valid apart from its body. */

@@ -14,6 +14,8 @@ export const LOG_PREFIX = '/v1/logs/';
 export const LOG_PATH = `${LOG_PREFIX}{log}`;
 export const LEASE_PREFIX = '/v1/leases/';
 export const LEASE_PATH = `${LEASE_PREFIX}{id}`;
+export const SNAPSHOT_PREFIX = '/v1/snapshots/';
+export const SNAPSHOT_PATH = `${SNAPSHOT_PREFIX}{id}`;
 
 /** A request without its body. */
 export interface RequestHead {

@@ -3,6 +3,7 @@
 import { batchRoute } from '../keys/batch-route.ts';
 import { keyRoutes } from '../keys/key-routes.ts';
 import { rangeRoutes } from '../keys/range-routes.ts';
+import { snapshotRoutes } from '../keys/snapshot-routes.ts';
 import { txnRoute } from '../keys/txn-route.ts';
 import { watchRoute } from '../keys/watch-route.ts';
 import { leaseRoutes } from '../leases/lease-routes.ts';
@@ -13,6 +14,7 @@ import type { DataRoute } from './route.ts';
 export const DATA_ROUTES: readonly DataRoute[] = [
   ...keyRoutes,
   ...rangeRoutes,
+  ...snapshotRoutes,
   batchRoute,
   txnRoute,
   watchRoute,

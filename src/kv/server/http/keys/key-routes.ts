@@ -1,9 +1,11 @@
 /** The routes of `/v1/kv/{key}`. */
+
 import * as z from 'zod';
 import { component, integerIn } from '../../../api/admin/schemas.ts';
 import { toAppend, toRead, toWrite } from '../../../api/auth/access.ts';
 import { INT64_PATTERN } from '../../../api/data/counter.ts';
 import { expiryFields, itemSchema, position, revision } from '../../../api/data/ops.ts';
+import { SNAPSHOT_ID } from '../../../api/data/snapshots.ts';
 import type { KvOutcome, KvRequest, KvService, KvWrite } from '../../../api/index.ts';
 import { UNCOUNTED_BYTES, UNLIMITED } from '../../../api/limits/allowance.ts';
 import { CONTENT_TYPE, MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.ts';
@@ -11,7 +13,15 @@ import { type DataRoute, defineRoute, KEY_PATH, type RouteCall } from '../data/r
 import { bytes, enc, IDEMPOTENCY_HEADER, json, READ_QUERY, responseHeaders } from '../server/openapi-parts.ts';
 import { withIdempotency } from './fingerprint.ts';
 import { renderKvOutcome } from './key-response.ts';
-import { parseAppend, parseRead, parseUpdate, parseWrite, UPDATE_OPS, type WriteHead } from './request.ts';
+import {
+  parseAppend,
+  parseRead,
+  parseUpdate,
+  parseWrite,
+  type ReadHead,
+  UPDATE_OPS,
+  type WriteHead,
+} from './request.ts';
 
 const written = itemSchema.pick({ key: true, key_encoding: true, revision: true }).shape;
 const stored = component('Stored', { ...written, version: z.int(), shard: z.string() });
@@ -84,8 +94,14 @@ const storeValue =
  * The size of a value is unknown until it has been read, and reserving the maximum would leave room for few reads. A
  * value that does not fit is therefore dropped, and read again once there is memory for it.
  */
-function read(kv: KvService, request: KvRequest, { context, respond }: RouteCall, ifNoneMatch?: string): void {
+function read(
+  kv: KvService,
+  { request, ifNoneMatch, snapshot }: ReadHead,
+  { context, respond }: RouteCall,
+): void | Promise<void> {
   const send = (outcome: KvOutcome): void => respond(renderKvOutcome(request.key, outcome, kv.epoch(), ifNoneMatch));
+  // This is a list of one key, and a list waits for memory by itself.
+  if (snapshot !== undefined) return kv.getIn(snapshot, request.key, context).then(send);
   const startMs = performance.now();
   kv.execute(request, context, (outcome) => {
     const size = outcome.kind === 'found' ? outcome.value.length : 0;
@@ -105,7 +121,7 @@ const get = defineRoute({
   method: 'GET',
   path: KEY_PATH,
   summary: 'Read a key',
-  query: { enc, ...READ_QUERY },
+  query: { enc, ...READ_QUERY, snapshot: z.string().regex(SNAPSHOT_ID).optional().describe('Read in this snapshot') },
   headers: { 'If-None-Match': z.string().optional().describe('Respond with 304 if the ETag matches'), ...NO_FORWARD },
   responses() {
     const headers = responseHeaders(RECORD_HEADERS);
@@ -114,10 +130,10 @@ const get = defineRoute({
       304: { description: 'If-None-Match matches', headers },
     };
   },
-  errors: [...KEY_ERRORS, 'key_not_found'],
+  errors: [...KEY_ERRORS, 'key_not_found', 'snapshot_expired'],
   parse: parseRead,
   permission: ({ request }) => [toRead(request.key)],
-  run: (kv, { request, ifNoneMatch }, call) => read(kv, request, call, ifNoneMatch),
+  run: read,
 });
 
 const head: DataRoute = { ...get, name: 'head', method: 'HEAD', summary: "Read a key's metadata" };

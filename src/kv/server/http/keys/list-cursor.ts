@@ -1,6 +1,7 @@
 /**
  * Encodes list cursors: where the next page begins, plus the list's direction and a digest of its bounds, so that a
- * cursor used with another list is rejected. Clients see it as opaque base64url.
+ * cursor used with another list is rejected. Clients see it as opaque base64url. In a snapshot, a dot and the snapshot's
+ * id follow.
  *
  *   cursor = version(1 byte: 1, plus 128 in a reverse list) digest(8 bytes) key(the rest)
  *   digest = first 8 bytes of SHA-256 over u32be(length of start), start, 0 | 1, end
@@ -28,6 +29,17 @@ export function encodeCursor(bounds: KeyRange, next: Buffer, reverse = false): s
   return Buffer.concat([Buffer.of(reverse ? VERSION | REVERSE : VERSION), digestOf(bounds), next]).toString(
     'base64url',
   );
+}
+
+export const cursorIn = (snapshot: string | undefined, cursor: string): string =>
+  snapshot === undefined ? cursor : `${cursor}.${snapshot}`;
+
+/** Reverses `cursorIn`. */
+export function splitCursor(text: string): { readonly cursor: string; readonly snapshot: string | undefined } {
+  const dot = text.indexOf('.');
+  return dot < 0
+    ? { cursor: text, snapshot: undefined }
+    : { cursor: text.slice(0, dot), snapshot: text.slice(dot + 1) };
 }
 
 type CursorDecoding = { readonly ok: true; readonly next: Buffer } | { readonly ok: false; readonly detail: string };

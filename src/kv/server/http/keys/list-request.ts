@@ -1,8 +1,10 @@
 /** Parses list requests (`GET /v1/kv`). The listed range is the intersection of `prefix`, `start` and `end`. */
 
-import { boundedRange } from '../../../api/data/key-range.ts';
-import type { KeyRange, ListRangeRequest } from '../../../api/index.ts';
-import { fail } from '../../../api/result.ts';
+import { boundedRange, isEmptyRange } from '../../../api/data/key-range.ts';
+import { SNAPSHOT_ID } from '../../../api/data/snapshots.ts';
+import type { Folders, KeyRange, ListRangeRequest } from '../../../api/index.ts';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.ts';
+import { fail, ok } from '../../../api/result.ts';
 import type { RequestHead } from '../data/route.ts';
 import {
   encodingParameter,
@@ -14,8 +16,8 @@ import {
   withoutEmpty,
 } from '../server/query.ts';
 import { keyParameter, MAX_BOUND_BYTES } from './key-text.ts';
-import { decodeCursor } from './list-cursor.ts';
-import { parseReadMode } from './request.ts';
+import { decodeCursor, splitCursor } from './list-cursor.ts';
+import { parseReadMode, parseSnapshotId, SNAPSHOT_MODE } from './request.ts';
 
 export const LIMIT_DEFAULT = 100;
 export const MAX_LIMIT = 1_000;
@@ -33,12 +35,17 @@ const MAY_BE_EMPTY: ReadonlySet<string> = new Set([
   'count_only',
   'atomic',
   'fingerprint',
+  'delimiter',
+  'snapshot',
 ]);
 
 export interface ListHead {
   readonly bounds: KeyRange;
   readonly countOnly: boolean;
   readonly hasFingerprint: boolean;
+  readonly hasFolders: boolean;
+  /** The id of the snapshot to read, or true to open one. */
+  readonly snapshot: string | true | undefined;
   /** Null if the range is empty. */
   readonly request: ListRangeRequest | null;
 }
@@ -63,10 +70,20 @@ export function parseList(head: RequestHead): Parsed<ListHead> {
     return fail('invalid_argument', 'atomic=true requires consistency=linearizable');
   const fingerprint = flagParameter(query, 'fingerprint');
   if (!fingerprint.ok) return fingerprint;
-  const rest = parseRest(query, bounds.value, reverse.value);
+  const folders = parseFolders(query);
+  if (!folders.ok) return folders;
+  if (folders.value !== undefined && (countOnly.value || fingerprint.value))
+    return fail('invalid_argument', 'delimiter cannot be combined with count_only or fingerprint');
+  const cursorText = textParameter(query, 'cursor');
+  if (!cursorText.ok) return cursorText;
+  const { cursor, snapshot: continued } = splitCursor(cursorText.value ?? '');
+  const rest = parseRest(cursor, bounds.value, reverse.value);
   if (!rest.ok) return rest;
+  const snapshot = parseSnapshot(query, continued);
+  if (!snapshot.ok) return snapshot;
+  if (snapshot.value !== undefined && (!atomic.value || mode.value.consistency !== 'linearizable'))
+    return SNAPSHOT_MODE;
   const { start, end } = rest.value;
-  const empty = end !== null && start.compare(end) >= 0;
   const request: ListRangeRequest = {
     kind: 'list',
     start,
@@ -79,17 +96,47 @@ export function parseList(head: RequestHead): Parsed<ListHead> {
     atomic: atomic.value,
     consistency: mode.value.consistency,
     maxStalenessMs: mode.value.maxStalenessMs,
+    ...(folders.value && { folders: folders.value }),
   };
-  const flags = { countOnly: countOnly.value, hasFingerprint: fingerprint.value };
-  return { ok: true, value: { bounds: bounds.value, ...flags, request: empty ? null : request } };
+  const flags = {
+    countOnly: countOnly.value,
+    hasFingerprint: fingerprint.value,
+    hasFolders: folders.value !== undefined,
+  };
+  return ok({
+    bounds: bounds.value,
+    ...flags,
+    snapshot: snapshot.value,
+    request: isEmptyRange(request) ? null : request,
+  });
+}
+
+/** Call once the bounds have been parsed. */
+function parseFolders(query: Query): Parsed<Folders | undefined> {
+  const base64url = query.has('enc');
+  const delimiter = keyParameter(query, 'delimiter', base64url, MAX_KEY_BYTES);
+  if (delimiter === null) return ok(undefined);
+  if (!delimiter.ok) return delimiter;
+  const prefix = keyParameter(query, 'prefix', base64url, MAX_BOUND_BYTES);
+  return ok({ prefixBytes: prefix?.ok ? prefix.key.length : 0, delimiter: delimiter.key });
+}
+
+/** @param continued the snapshot that the cursor names. It counts, so that a loop can repeat `snapshot=true`. */
+function parseSnapshot(query: Query, continued: string | undefined): Parsed<ListHead['snapshot']> {
+  const flag = flagParameter(query, 'snapshot');
+  const given = flag.ok ? ok(undefined) : parseSnapshotId(query.get('snapshot')!);
+  if (!given.ok) return given;
+  if (continued === undefined) return ok(flag.ok && flag.value ? true : given.value);
+  if (!SNAPSHOT_ID.test(continued)) return fail('invalid_argument', 'cursor is malformed');
+  return (given.value ?? continued) === continued
+    ? ok(continued)
+    : fail('invalid_argument', 'cursor belongs to another snapshot');
 }
 
 /** Returns the part of the bounds that the cursor leaves to be listed. */
-function parseRest(query: Query, bounds: KeyRange, reverse: boolean): Parsed<KeyRange> {
-  const cursor = textParameter(query, 'cursor');
-  if (!cursor.ok) return cursor;
-  if (cursor.value === null || cursor.value === '') return { ok: true, value: bounds };
-  const decoded = decodeCursor(cursor.value, bounds, reverse);
+function parseRest(cursor: string, bounds: KeyRange, reverse: boolean): Parsed<KeyRange> {
+  if (cursor === '') return { ok: true, value: bounds };
+  const decoded = decodeCursor(cursor, bounds, reverse);
   if (!decoded.ok) return fail('invalid_argument', decoded.detail);
   return { ok: true, value: { ...bounds, [reverse ? 'end' : 'start']: decoded.next } };
 }

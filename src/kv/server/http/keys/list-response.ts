@@ -1,12 +1,14 @@
 /** Renders a list page as JSON. A page ends early at 4 MiB, so only a missing `cursor` marks the end of the list. */
 
+import { isUtf8 } from 'node:buffer';
+import { folderOf } from '../../../api/data/folders.ts';
 import { boundBefore, rangeUpTo } from '../../../api/data/key-range.ts';
 import { ByteWriter } from '../../../api/format/byte-writer.ts';
 import { formatStamp } from '../../../api/format/log-stamp.ts';
 import type { ListedItem, ListOutcome } from '../../../api/index.ts';
 import { type HttpResponse, jsonResponse, problemResponse } from '../server/response.ts';
 import { expiryMember, keyMembers, recordMembers } from './key-text.ts';
-import { encodeCursor } from './list-cursor.ts';
+import { cursorIn, encodeCursor } from './list-cursor.ts';
 import type { ListHead } from './list-request.ts';
 import { encodeFingerprint } from './range-fingerprint.ts';
 
@@ -21,7 +23,10 @@ const PLAIN = new Uint8Array(256).map((_, byte) =>
 const AFTER_KEY = Buffer.from('","key_encoding":"utf8",');
 const AFTER_VALUE = Buffer.from('","encoding":"utf8","');
 
-export function renderListOutcome(head: ListHead, outcome: ListOutcome, epoch: number): HttpResponse {
+/** A list whose snapshot, if any, has been opened. */
+type OpenedHead = Omit<ListHead, 'snapshot'> & { readonly snapshot?: string | undefined };
+
+export function renderListOutcome(head: OpenedHead, outcome: ListOutcome, epoch: number): HttpResponse {
   if (outcome.kind === 'failed') return problemResponse(outcome.error, epoch);
   const { keysOnly = false, reverse = false } = head.request ?? {};
   let next = outcome.next;
@@ -30,6 +35,7 @@ export function renderListOutcome(head: ListHead, outcome: ListOutcome, epoch: n
     return jsonResponse(200, `{"count":${count}${endMembers(head, outcome.items, next)}}`, epoch);
   }
   let count = 0;
+  let keys = 0;
   let bytes = 0;
   const expectedBytes = outcome.items.reduce((sum, { key, value }) => sum + ITEM_BYTES + key.length + value.length, 0);
   const out = new ByteWriter(ITEM_BYTES + Math.min(expectedBytes, MAX_PAGE_BYTES)).latin1('{"items":[');
@@ -40,15 +46,27 @@ export function renderListOutcome(head: ListHead, outcome: ListOutcome, epoch: n
       next = boundBefore(item.key, reverse);
       break;
     }
-    if (count++ > 0) out.latin1(',');
+    count++;
+    if (item.folderBytes !== undefined) continue;
+    if (keys++ > 0) out.latin1(',');
     writeItem(out, item, !keysOnly);
   }
-  return jsonResponse(200, out.latin1(`]${endMembers(head, outcome.items.slice(0, count), next)}}`).done(), epoch);
+  const items = outcome.items.slice(0, count);
+  out.latin1(']');
+  if (head.hasFolders) out.raw(Buffer.from(folderMembers(items)));
+  return jsonResponse(200, out.latin1(`${endMembers(head, items, next)}}`).done(), epoch);
 }
 
-/** Returns the cursor and the fingerprint of a page with these items, each if it has one. */
+function folderMembers(items: readonly ListedItem[]): string {
+  const folders = items.flatMap((item) => folderOf(item) ?? []);
+  const encoding = folders.every((folder) => isUtf8(folder)) ? 'utf8' : 'base64';
+  const prefixes = JSON.stringify(folders.map((folder) => folder.toString(encoding)));
+  return `,"prefixes":${prefixes},"prefix_encoding":"${encoding}"`;
+}
+
+/** Returns the cursor, the snapshot and the fingerprint of a page with these items, each if it has one. */
 function endMembers(
-  { bounds, request, hasFingerprint }: ListHead,
+  { bounds, request, hasFingerprint, snapshot }: OpenedHead,
   items: readonly ListedItem[],
   end: Buffer | null,
 ): string {
@@ -56,10 +74,11 @@ function endMembers(
   // A full page ends right after its last key. Otherwise a key that it would not have listed could falsify its fingerprint.
   const isCut = hasFingerprint && end !== null && items.length === request?.limit;
   const next = isCut ? boundBefore(items.at(-1)!.key, !reverse) : end;
-  const cursor = next === null ? '' : `,"cursor":"${encodeCursor(bounds, next, reverse)}"`;
-  if (!hasFingerprint) return cursor;
+  const cursor = next === null ? '' : `,"cursor":"${cursorIn(snapshot, encodeCursor(bounds, next, reverse))}"`;
+  const members = snapshot === undefined ? cursor : `${cursor},"snapshot":"${snapshot}"`;
+  if (!hasFingerprint) return members;
   const covered = request === null ? { start: bounds.start, end: bounds.start } : rangeUpTo(request, next);
-  return `${cursor},"fingerprint":"${encodeFingerprint(covered, items)}"`;
+  return `${members},"fingerprint":"${encodeFingerprint(covered, items)}"`;
 }
 
 /** True for short ASCII text that needs no escaping in JSON. */

@@ -1,15 +1,16 @@
 /** The routes of `/v1/kv`, which list and delete ranges of keys. */
 
 import * as z from 'zod';
-import { component, integerIn, named } from '../../../api/admin/schemas.ts';
+import { component, integerIn, keyEncoding, named } from '../../../api/admin/schemas.ts';
 import { toRead, toWrite } from '../../../api/auth/access.ts';
 import { itemSchema } from '../../../api/data/ops.ts';
 import { RANGE_LEVEL } from '../../../api/data/range-tally.ts';
+import { SNAPSHOT_LEVEL } from '../../../api/data/snapshots.ts';
 import type { DeleteRangeRequest, ListOutcome } from '../../../api/index.ts';
 import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.ts';
 import { fail, ok } from '../../../api/result.ts';
 import { type DataRoute, defineRoute } from '../data/route.ts';
-import { enc, IDEMPOTENCY_HEADER, json, READ_QUERY } from '../server/openapi-parts.ts';
+import { BOUNDS_QUERY, enc, IDEMPOTENCY_HEADER, json, READ_QUERY } from '../server/openapi-parts.ts';
 import { textParameter } from '../server/query.ts';
 import { conditionHeader, parseIdempotencyKey } from '../server/request-headers.ts';
 import { jsonResponse, problemResponse } from '../server/response.ts';
@@ -21,10 +22,19 @@ import { renderListOutcome } from './list-response.ts';
 const text = (description: string) => z.string().optional().describe(description);
 
 const fingerprint = text('If requested. A transaction can compare it');
-const page = component('Page', { items: z.array(itemSchema), cursor: text('Absent on the last page'), fingerprint });
+const snapshot = text('If a snapshot was read');
+const page = component('Page', {
+  items: z.array(itemSchema),
+  prefixes: z.array(z.string()).optional().describe('The folders, with a delimiter'),
+  prefix_encoding: keyEncoding.optional().describe('Of all folders'),
+  cursor: text('Absent on the last page'),
+  snapshot,
+  fingerprint,
+});
 const count = component('Count', {
   count: z.int(),
   cursor: text('Present if more keys remain to be counted'),
+  snapshot,
   fingerprint,
 });
 const pageOrCount = named('PageOrCount', z.union([page, count]));
@@ -42,9 +52,9 @@ const list = defineRoute({
   path: '/v1/kv',
   summary: 'List or count keys in byte order, across all shards',
   query: {
-    prefix: text('Only keys with this prefix'),
-    start: text('Inclusive lower bound'),
-    end: text('Exclusive upper bound'),
+    ...BOUNDS_QUERY,
+    delimiter: text('Return folders in place of the keys that have this after the prefix'),
+    snapshot: text('`true` to read all pages at one instant, or the id of a snapshot to read'),
     limit: integerIn(1, MAX_LIMIT).default(LIMIT_DEFAULT),
     cursor: text('The cursor of the previous page'),
     keys_only: z.boolean().optional().describe('Omit the values'),
@@ -61,19 +71,28 @@ const list = defineRoute({
       .boolean()
       .optional()
       .describe('Add a fingerprint of the keys and revisions in the range that the page covers'),
-    enc,
     ...READ_QUERY,
   },
   responses: () => ({ 200: json('A page of keys, or their number with count_only', pageOrCount) }),
-  errors: ['invalid_key', 'key_too_large', 'upgrade_required'],
+  errors: ['invalid_key', 'key_too_large', 'upgrade_required', 'snapshot_expired'],
   parse: parseList,
   // Anyone can forge a cursor, but `parseList` accepts only one within the bounds.
   permission: ({ bounds }) => [toRead(bounds)],
   async run(kv, input, { context, respond }) {
-    const error = input.hasFingerprint ? kv.requireLevel(RANGE_LEVEL, 'a fingerprint') : null;
+    const error =
+      (input.hasFingerprint ? kv.requireLevel(RANGE_LEVEL, 'a fingerprint') : null) ??
+      (input.hasFolders ? kv.requireLevel(SNAPSHOT_LEVEL, 'a delimiter') : null);
     if (error !== null) return respond(problemResponse(error, kv.epoch()));
-    const outcome = input.request === null ? EMPTY_PAGE : await kv.list(input.request, context);
-    respond(renderListOutcome(input, outcome, kv.epoch()));
+    const startMs = performance.now();
+    const opened = input.snapshot === true ? await kv.snapshots.open([input.bounds], context) : ok(input.snapshot);
+    if (!opened.ok) return respond(problemResponse(opened.error, kv.epoch()));
+    const snapshot = opened.value;
+    const isNew = input.snapshot === true;
+    if (isNew) context.timeoutMs = Math.max(1, Math.ceil(context.timeoutMs - (performance.now() - startMs)));
+    const outcome = input.request === null ? EMPTY_PAGE : await kv.list({ ...input.request, snapshot }, context);
+    // The client does not learn the id, so nobody else could release it.
+    if (isNew && outcome.kind === 'failed') await kv.snapshots.release(snapshot!, context);
+    respond(renderListOutcome({ ...input, snapshot }, outcome, kv.epoch()));
   },
 });
 

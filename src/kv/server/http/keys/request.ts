@@ -2,6 +2,7 @@
 
 import { logNameFault } from '../../../api/data/log-keys.ts';
 import { OP_METHODS } from '../../../api/data/op-traits.ts';
+import { SNAPSHOT_ID } from '../../../api/data/snapshots.ts';
 import type { Condition, GetRequest, KvWrite, OpName, ReadMode } from '../../../api/index.ts';
 import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.ts';
 import { fail, ok } from '../../../api/result.ts';
@@ -51,7 +52,18 @@ export function parseReadMode(query: Query): Parsed<ReadMode> {
   return ok({ consistency, maxStalenessMs: staleness.value });
 }
 
-export function parseRead(head: RequestHead): Parsed<{ request: GetRequest; ifNoneMatch: string | undefined }> {
+export const parseSnapshotId = (text: string): Parsed<string> =>
+  SNAPSHOT_ID.test(text) ? ok(text) : fail('invalid_argument', 'snapshot is not the id of a snapshot');
+
+export const SNAPSHOT_MODE = fail('invalid_argument', 'a snapshot cannot be combined with consistency or atomic=false');
+
+export interface ReadHead {
+  readonly request: GetRequest;
+  readonly ifNoneMatch: string | undefined;
+  readonly snapshot: string | undefined;
+}
+
+export function parseRead(head: RequestHead): Parsed<ReadHead> {
   const decoded = parsePathKey(head);
   if (!decoded.ok) return decoded;
   const mode = parseReadMode(head.query);
@@ -61,7 +73,10 @@ export function parseRead(head: RequestHead): Parsed<{ request: GetRequest; ifNo
   }
   const { consistency, maxStalenessMs } = mode.value;
   const request: GetRequest = { kind: 'get', key: decoded.key, consistency, maxStalenessMs };
-  return ok({ request, ifNoneMatch: headerText(head.headers, 'if-none-match') });
+  const snapshot = head.query.has('snapshot') ? parseSnapshotId(head.query.get('snapshot') ?? '') : undefined;
+  if (snapshot?.ok === false) return snapshot;
+  if (snapshot !== undefined && consistency !== 'linearizable') return SNAPSHOT_MODE;
+  return ok({ request, ifNoneMatch: headerText(head.headers, 'if-none-match'), snapshot: snapshot?.value });
 }
 
 export interface WriteHead {

@@ -63,6 +63,12 @@ export const enc = named('UrlEncoding', z.enum(['b64url']))
   .optional()
   .describe('Keys in the path and query are base64url');
 
+export const BOUNDS_QUERY = {
+  prefix: z.string().optional().describe('Only keys with this prefix'),
+  start: z.string().optional().describe('Inclusive lower bound'),
+  end: z.string().optional().describe('Exclusive upper bound'),
+  enc,
+};
 export const READ_QUERY = {
   consistency: named('Consistency', z.enum(['linearizable', 'session', 'stale'])).default('linearizable'),
   max_staleness: duration.describe('Maximum staleness, with consistency=stale'),

@@ -13,7 +13,8 @@ import {
 } from '../../../../raft/index.ts';
 import { isLastPage } from '../../../../raft/sorted-rows.ts';
 import { normalizeSlots, SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../../shardctrl/index.ts';
-import { boundBefore } from '../../../api/data/key-range.ts';
+import { folderBytesOf } from '../../../api/data/folders.ts';
+import { boundBefore, hasPrefix, prefixSuccessor } from '../../../api/data/key-range.ts';
 import type { ListItem } from '../../../api/data/keys.ts';
 import { RESERVED_START } from '../../../api/data/reserved-keys.ts';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.ts';
@@ -43,7 +44,10 @@ const MAX_SKIPPED_BYTES = 16 * 1024 * 1024;
 const SKIPPED_ROW_BYTES = 1024;
 /** Reading the cache blocks the event loop, so rows beyond this number are read asynchronously from the engine. */
 const MAX_CACHED_ROWS = 2 * ROWS_PER_READ;
+/** A list with folders first reads this many rows, because all but one may be in the same folder. */
+const FIRST_FOLDER_ROWS = 16;
 export const NO_VALUE = Buffer.alloc(0);
+export const BLANK_RECORD = { value: NO_VALUE, contentType: '', revision: 0, version: 0 } as const;
 
 /** An immutable set of slots. */
 export interface ServedSlots {
@@ -157,7 +161,7 @@ async function readServed(snapshot: EngineSnapshot): Promise<ServedSlots> {
 /** Collects the visible keys of a page from the rows that its caller reads. */
 export function* collect(view: View, request: ListRequest): RangeReads<ListPage> {
   const items: ListItem[] = [];
-  const { reverse = false } = request;
+  const { reverse = false, folders } = request;
   const headBytes = request.keysOnly ? MAX_HEAD_BYTES : undefined;
   let gte = recordKey(request.start);
   let lt = recordKey(request.end ?? RESERVED_START);
@@ -165,6 +169,7 @@ export function* collect(view: View, request: ListRequest): RangeReads<ListPage>
   // After a read in which every row was skipped, expect more of the same and read in large batches.
   let allSkipped = false;
   let skippedBytes = 0;
+  let maxRows = folders === undefined ? ROWS_PER_READ : FIRST_FOLDER_ROWS;
   const pageUpTo = (next: Buffer | null) => ({
     items,
     next,
@@ -173,26 +178,39 @@ export function* collect(view: View, request: ListRequest): RangeReads<ListPage>
   });
   while (compareBytes(gte, lt) < 0) {
     if (skippedBytes >= MAX_SKIPPED_BYTES) return pageUpTo(keyOfRecord(reverse ? lt : gte));
-    const limit = allSkipped ? ROWS_PER_READ : Math.min(ROWS_PER_READ, Math.max(request.limit - items.length, 1) + 1);
+    const limit = allSkipped ? ROWS_PER_READ : Math.min(maxRows, Math.max(request.limit - items.length, 1) + 1);
     const range = { gte, lt, limit, maxBytes: BYTES_PER_READ, headBytes, reverse };
     const rows = yield range;
+    const itemsBefore = items.length;
+    /** The folder of the latest item, whose other keys are skipped. */
+    let folder: Buffer | null = null;
     allSkipped = true;
     for (const row of rows) {
       const key = keyOfRecord(row.key);
-      if (!isVisible(view, key, row.value, headBytes)) {
+      if ((folder !== null && hasPrefix(key, folder)) || !isVisible(view, key, row.value, headBytes)) {
         skippedBytes += SKIPPED_ROW_BYTES + storedBytesOf(row.value);
         continue;
       }
       allSkipped = false;
       if (items.length >= request.limit || bytes >= request.maxBytes) return pageUpTo(boundBefore(key, reverse));
-      const item = listItem(key, row.value, request.keysOnly);
+      const folderBytes = folders === undefined ? 0 : folderBytesOf(key, folders);
+      folder = folderBytes === 0 ? null : key.subarray(0, folderBytes);
+      // A folder does not expire with the key that represents it, because it may have others.
+      const item =
+        folder === null
+          ? listItem(key, row.value, request.keysOnly)
+          : { ...BLANK_RECORD, key, expiresMs: 0, folderBytes };
       items.push(item);
       bytes += key.length + item.value.length;
-      if (request.keysOnly) skippedBytes += storedBytesOf(row.value);
+      if (request.keysOnly || folder !== null) skippedBytes += storedBytesOf(row.value);
     }
     if (isLastPage(rows, range)) break;
-    if (reverse) lt = rows[rows.length - 1]!.key;
-    else gte = keyAfter(rows[rows.length - 1]!.key);
+    const last = rows[rows.length - 1]!.key;
+    const passed = folder !== null && hasPrefix(keyOfRecord(last), folder) ? folder : null;
+    if (reverse) lt = passed === null ? last : recordKey(passed);
+    else gte = passed === null ? keyAfter(last) : recordKey(prefixSuccessor(passed) ?? RESERVED_START);
+    // Reads shrink among large folders, and grow among keys and small folders.
+    if (folders !== undefined) maxRows = Math.min(ROWS_PER_READ, 2 * Math.max(1, items.length - itemsBefore));
   }
   return pageUpTo(null);
 }

@@ -21,6 +21,11 @@ export const nameRange = ({ start, end }: KeyRange): NameRange => ({
   end: lockName(end ?? RESERVED_START),
 });
 
+export const keyRangeOf = ({ start, end }: NameRange): KeyRange => ({
+  start: Buffer.from(start, 'latin1'),
+  end: Buffer.from(end, 'latin1'),
+});
+
 export function slotsOfRange(range: KeyRange): SlotRanges {
   const slot = slotOfRange(range);
   return slot === null ? ALL_SLOTS : [[slot, slot]];

@@ -1,6 +1,6 @@
 /** Query and result types shared by the store's modules. Their property names are serialized between nodes. */
 import type { MoveId, SlotRanges, SlotState } from '../../../../shardctrl/index.ts';
-import type { KvRecord, ListItem } from '../../../api/data/keys.ts';
+import type { Folders, KvRecord, ListItem } from '../../../api/data/keys.ts';
 
 /** This shard does not serve the slot. The request had no effect and may be sent to the slot's owner. */
 export interface NotServing {
@@ -44,6 +44,7 @@ export interface ListRequest {
   readonly maxBytes: number;
   readonly keysOnly: boolean;
   readonly reverse?: boolean | undefined;
+  readonly folders?: Folders | undefined;
 }
 
 /** The limits of `ListRequest` apply to the keys that are listed instead of counted. It must not be reversed. */

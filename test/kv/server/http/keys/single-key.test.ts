@@ -348,6 +348,7 @@ describe('service errors', () => {
     const statuses = Object.fromEntries(Object.entries(ERRORS).map(([code, { status }]) => [code, status]));
     expect(statuses).toEqual({
       key_not_found: 404,
+      snapshot_expired: 410,
       log_protected: 409,
       log_rewound: 409,
       read_only: 409,

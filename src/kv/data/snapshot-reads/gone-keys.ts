@@ -1,14 +1,14 @@
-/** Decides which expired keys a list may omit although their deletion has not been applied. */
+/** Decides which expired keys a list or a snapshot may omit although their deletion has not been applied. */
 import type { Replica } from '../../../raft/index.ts';
 import { decodeCommand, type ListItem, lockName } from '../../storage/store/index.ts';
 
 /**
- * Returns a test for the keys that expired by `overdueMs` and that no pending command can renew. A command takes effect
+ * Returns the time, at most `overdueMs`, by which keys are gone unless a pending command writes them. A command takes effect
  * as of its timestamp, however late it commits, so a key must stay in lists while a timely renewal waits for a disk.
  *
  * @param leader a leader that has passed a read barrier since `overdueMs` was read
  */
-export function goneKeys(leader: Replica, overdueMs: number): (item: ListItem) => boolean {
+export function overdueExpiry(leader: Replica, overdueMs: number): { goneByMs: number; written: Set<string> } {
   const written = new Set<string>();
   let goneByMs = overdueMs;
   for (const data of leader.unappliedCommands()) {
@@ -22,5 +22,11 @@ export function goneKeys(leader: Replica, overdueMs: number): (item: ListItem) =
     }
     if (command.kind.startsWith('txn')) goneByMs = timestampMs;
   }
+  return { goneByMs, written };
+}
+
+/** Returns a test for the keys that are gone by `overdueExpiry`. */
+export function goneKeys(leader: Replica, overdueMs: number): (item: ListItem) => boolean {
+  const { goneByMs, written } = overdueExpiry(leader, overdueMs);
   return ({ key, expiresMs }) => expiresMs !== 0 && expiresMs <= goneByMs && !written.has(key.toString('latin1'));
 }

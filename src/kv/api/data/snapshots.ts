@@ -1,0 +1,20 @@
+/** Snapshots: key ranges that stay readable as of one instant. See docs/design/snapshots.md. */
+import type { Result } from '../result.ts';
+import type { KeyRange, RequestContext } from './keys.ts';
+
+/** The feature level of snapshots, and of lists with a delimiter. */
+export const SNAPSHOT_LEVEL = 6;
+
+/** A snapshot expires when it has not been used for `idleMs`, and at the latest after `lifetimeMs`. */
+export const SNAPSHOT_LIMITS = { idleMs: 60_000, lifetimeMs: 3_600_000 } as const;
+
+export const SNAPSHOT_ID = /^[\w-]{23,200}$/;
+
+export interface SnapshotsService {
+  /** Resolves to the id, with which lists and gets on any node can read within each of the ranges. */
+  open(ranges: readonly KeyRange[], context: RequestContext): Promise<Result<string>>;
+  /** Counts as a use. Fails with `snapshot_expired`. */
+  renew(id: string, context: RequestContext): Promise<Result<unknown>>;
+  /** Succeeds also if the snapshot has expired. */
+  release(id: string, context: RequestContext): Promise<Result<unknown>>;
+}
