@@ -36,6 +36,11 @@ export const SUBCOMMANDS: Readonly<Record<string, Subcommand>> = {
   },
   flood: { module: 'flood', about: 'overload by clients that never back off', tiny: '--clients 20 --seconds 1' },
   reads: { module: 'snapshot-reads', about: 'atomic list pages and read-only transactions', tiny: '--seconds 1' },
+  snapshots: {
+    module: 'snapshots',
+    about: 'lists in a snapshot, and folders',
+    tiny: '--keys 1000 --rounds 1 --seconds 1',
+  },
   redis: { module: 'redis', about: 'large collections and scripts', tiny: '--seconds 1 --rounds 1' },
   overhead: { module: 'overhead', about: 'TLS and tokens, or another build', tiny: '--seconds 1' },
   backup: { module: 'backup', about: 'backup and restore', tiny: '--keys 1000 --points 10' },

@@ -64,7 +64,7 @@ export class ShardServices {
       this.#backups.views.releaseAll(shard);
       this.#scans.abortForReclaim(shard);
       watches.views.releaseAll(shard);
-      keys.viewHolder.views.releaseAll(shard);
+      keys.viewHolder.yieldShard(shard);
     };
     this.isPinned = (shard) => this.#backups.views.isPinned(shard) || keys.viewHolder.views.isPinned(shard);
     this.port = new ShardPortAdapter({ clock, host, rpc, maps, shardClient, diskGuard, isDown: context.isDown });

@@ -247,6 +247,23 @@ describe('a client that opens snapshots in a loop', () => {
     }),
   );
 
+  test('does not keep a nearly full disk from being reclaimed', { tags: 'slow' }, () =>
+    simulate(async (scene) => {
+      const { cluster } = scene;
+      const { viewHolder } = cluster.node('n1');
+      const outcomes: string[] = [];
+      vi.spyOn(cluster.replica('n1', 1).engine, 'reclaim').mockImplementation(async () => {
+        const outcome = viewHolder.views.isPinned(1) ? 'pinned' : 'done';
+        outcomes.push(outcome);
+        return outcome;
+      });
+      await open(scene);
+      cluster.machine('n1').disk.nearlyFull = true;
+      for (; !outcomes.includes('done'); await scene.sleep(100)) expect(await open(scene)).toBeDefined();
+      expect(outcomes).toEqual(['pinned', 'done']);
+    }),
+  );
+
   test('slows the transactions in their range by less than a fifth', { tags: 'slow' }, () =>
     simulate(async (scene) => {
       const { cluster, other } = scene;

@@ -14,6 +14,9 @@ import { type ViewReference, viewMethods } from './view-methods.ts';
 /** The nodes that open snapshots limit their number. This bounds the views that those nodes have lost track of. */
 const MAX_VIEWS = 65_536;
 
+/** Longer than the pause between two urgent rounds of the compactor, and shorter than a request's default timeout. */
+const YIELD_MS = 5_000;
+
 export interface ViewResources {
   readonly diskSpace: () => DiskSpace;
   /** True while views of different times keep too many write buffers in memory. */
@@ -43,6 +46,8 @@ export class ViewHolder {
   readonly #snapshots: SnapshotService;
   readonly #resources: ViewResources;
   readonly #holdings = new WeakMap<RecordView, Holding>();
+  /** By shard, the time until which no view is pinned. */
+  readonly #yieldsUntilMs = new Map<GroupId, number>();
 
   constructor(snapshots: SnapshotService, resources: ViewResources) {
     const { clock, host, rpc } = snapshots.options;
@@ -87,6 +92,16 @@ export class ViewHolder {
     }
   }
 
+  /**
+   * Gives up a shard's views, and pins none for a while. Its deleted data can be reclaimed only when no view is open, so
+   * a client that kept opening snapshots would otherwise keep the disk full.
+   */
+  yieldShard(shard: GroupId): void {
+    this.#yieldsUntilMs.set(shard, this.#snapshots.options.clock.monotonicMs() + YIELD_MS);
+    for (const [id, view] of this.views.entries())
+      if (this.#holdings.get(view)?.shard === shard) this.#drop(id, 'disk');
+  }
+
   #drop(id: string, cause: keyof ViewHolder['dropped']): void {
     this.views.release(id);
     this.dropped[cause]++;
@@ -96,6 +111,7 @@ export class ViewHolder {
     const { host, clock, clusterClock, maps } = this.#snapshots.options;
     const replica = host.get(shard);
     if (replica === undefined || replica.halted) return null;
+    if (clock.monotonicMs() < (this.#yieldsUntilMs.get(shard) ?? 0)) return null;
     // As in a list, this is read before the barrier, so that a timely renewal is in the view or in the leader's log.
     const overdueMs = clusterClock.overdueMs();
     if (!(await readBarrier(replica, clock, timeoutMs))) return null;

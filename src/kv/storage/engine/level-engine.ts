@@ -97,6 +97,8 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
   #hasSentinel = false;
   /** The memtable flush in progress, possibly from an earlier `flush()`. */
   #memtableFlush: Promise<void> | null = null;
+  /** The time of the latest flush for long reads. It lies ahead while that flush is waiting. */
+  #releaseAtMs = Number.NEGATIVE_INFINITY;
   #writesWaiting = 0;
   #writesDone = 0;
   #writesFlushed = 0;
@@ -292,8 +294,14 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
   /**
    * Releases the tables that a long-lived snapshot pinned. If they filled the disk, writes are rejected and no flush
    * would ever occur. Skipped when space is nearly exhausted, because LevelDB must be reopened after a failed flush.
+   * Reads that end close together share a flush, or their many small tables would stall the writes.
    */
   async #releaseTablesAfterRead(): Promise<void> {
+    const nowMs = performance.now();
+    if (this.#releaseAtMs > nowMs) return;
+    this.#releaseAtMs = Math.max(nowMs, this.#releaseAtMs + LONG_READ_MS);
+    if (this.#releaseAtMs > nowMs) await sleep(this.#releaseAtMs - nowMs, null, { ref: false });
+    if (this.#closing !== null) return;
     const { freeBytes } = await statVolume(this.#directory);
     if (freeBytes >= FLUSH_FREE_BYTES) await this.#flushMemtable([]);
   }

@@ -197,4 +197,19 @@ describe('closing a long-lived snapshot', () => {
     );
     await engine.close();
   });
+
+  it('shares its flush with the long reads that end soon afterwards', async () => {
+    const engine = await (await openLevelEngines({ directory: temporaryDirectory() })).open('shard');
+    const views = Array.from({ length: 5 }, () => engine.snapshot());
+    const flushes = vi.spyOn(ClassicLevel.prototype, 'compactRange');
+    vi.spyOn(performance, 'now').mockReturnValue(performance.now() + HOUR_MS);
+    await views.pop()!.close();
+    await vi.waitFor(() => expect(flushes).toHaveResolvedTimes(1));
+    for (const view of views) {
+      await engine.write([{ key: Buffer.from('k'), value: Buffer.from('v') }]);
+      await view.close();
+    }
+    await engine.close();
+    expect(flushes).toHaveBeenCalledTimes(1);
+  });
 });
