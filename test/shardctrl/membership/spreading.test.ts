@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import type { ShardMap } from '../../../src/shardctrl/index.ts';
 import { nextRepair } from '../../../src/shardctrl/membership/member-repair.ts';
 import { nextRebuild, rebuildView } from '../../../src/shardctrl/membership/rebuild.ts';
-import { nextLeaderChange } from '../../../src/shardctrl/membership/spreading.ts';
+import { colocationMoves, nextLeaderChange } from '../../../src/shardctrl/membership/spreading.ts';
 import { mapOf } from '../support/map-of.ts';
 import { MemoryController, nodeOf } from '../support/memory-controller.ts';
 
@@ -201,4 +201,11 @@ describe('nextLeaderChange', () => {
       ),
     ).toBeNull();
   });
+});
+
+it('moves one of many replicas on a host to the only other node, and not a second one', () => {
+  const crowded = ['n1', 'n2', 'n3', 'n4', 'n5'];
+  const labels = Object.fromEntries([...crowded.map((id) => [id, { host: 'a' }]), ['n6', { host: 'b' }]]);
+  const map = mapOf([...crowded, 'n6'], [crowded], { labels, controller: ['n1', 'n2', 'n6'] });
+  expect([...colocationMoves({ map, healthy: () => true })]).toMatchObject([{ group: 1, add: ['n6'] }]);
 });
