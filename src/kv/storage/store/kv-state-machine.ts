@@ -493,7 +493,7 @@ export class KvStateMachine implements StateMachine {
     return this.#sweeper;
   }
 
-  /** False if `nextExpireCommand` would find nothing. Does not read the engine. */
+  /** False if it is not worth calling `nextExpireCommand` yet. Does not read the engine. */
   mayBeDue(nowMs: number): boolean {
     return mayBeDue(this.#opened, this.#sweep, nowMs);
   }

@@ -86,9 +86,17 @@ export const expire = defineCommand<ExpireCommand, { readonly kind: 'expired'; r
   },
 });
 
-/** False if `nextExpireCommand` would find nothing. */
-export const mayBeDue = (state: StoreState, sweep: IdempotencySweep, nowMs: number): boolean =>
-  state.due[0]!.mayBeDue(nowMs) || state.packs.due.mayBeDue(nowMs) || sweep.isDue(state, nowMs);
+/**
+ * An expired idempotency record counts as absent, so its deletion is not urgent. Collecting those of this many
+ * milliseconds saves most of the log entries, each of which costs a sync on every replica.
+ */
+const RECORD_BATCH_MS = 5_000;
+
+/** False if it is not worth calling `nextExpireCommand` yet. */
+export function mayBeDue(state: StoreState, sweep: IdempotencySweep, nowMs: number): boolean {
+  const recordsMs = nowMs - (nowMs % RECORD_BATCH_MS);
+  return state.due[0]!.mayBeDue(nowMs) || state.packs.due.mayBeDue(recordsMs) || sweep.isDue(state, recordsMs);
+}
 
 /**
  * Collects up to `limit` keys and idempotency records of served slots that are due at `nowMs`. Returns null if there

@@ -50,6 +50,13 @@ beforeEach(async () => {
 });
 
 describe('the records of a batch with one idempotency key', () => {
+  it('are deleted together with those that expire within a few seconds', async () => {
+    const expiresMs = shard.machine.clockMs + IDEMPOTENCY_TTL_MS;
+    expect(await shard.machine.nextExpireCommand(expiresMs - 1, 128)).toBeNull();
+    const dueAfter = times(51, (i) => shard.machine.mayBeDue(expiresMs + 100 * i));
+    expect([dueAfter[0], dueAfter.at(-1)]).toEqual([expiresMs % 5_000 === 0, true]);
+  });
+
   it('take one row, and give the same state as single writes', async () => {
     expect([await rowsIn(Table.Pack), await rowsIn(Table.Idempotency)]).toEqual([1, 0]);
     const single = await shardAfter({ kind: 'set_level', level: LEVEL_6 }, ...WRITES);
