@@ -1,5 +1,7 @@
 /** Snapshots that span requests: what they show, when they end, and what they may cost other clients. */
+
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { parseSessionToken, SessionVector } from '../../../src/kv/api/data/session-token.ts';
 import { expiryTask } from '../../../src/kv/cluster/tasks/expiry-task.ts';
 import { LEVEL_5 } from '../../../src/shardctrl/index.ts';
 import { simulate, TappedClient } from '../client/tapped-client.ts';
@@ -76,6 +78,16 @@ test('a list with a snapshot outlasts a slow reader, and releases it when the lo
     expect(viewCount(scene)).toBe(0);
   }),
 );
+
+test('a session that has read a snapshot covers what the snapshot shows', () =>
+  simulate(async (scene) => {
+    await fill(scene);
+    const url = `http://n2/v1/kv?prefix=k/&snapshot=${await open(scene)}`;
+    const { headers } = await scene.cluster.http.send({ method: 'GET', url, headers: {}, timeoutMs: 5_000 });
+    const indexesOf = (token: string) => new SessionVector().merge(parseSessionToken(token)!.vector).indexes;
+    const [written, seen] = [indexesOf(scene.client.sessionToken!), indexesOf(headers['x-quorate-session']!)];
+    expect([1, 2].map((shard) => seen.get(shard)! >= written.get(shard)!)).toEqual([true, true]);
+  }));
 
 test('rejects a malformed id, a cursor of another snapshot, and weaker consistency', () =>
   simulate(async (scene) => {

@@ -263,7 +263,7 @@ export interface ListRangeRequest extends KeyRange, ReadMode {
 
 /** What a client has seen, including through the current request. */
 export interface Session {
-  /** Records the position of a replica that served the request: an encoded `SessionVector`, or '' for none. */
+  /** Records the position of a replica that served the request: an encoded `SessionVector`. */
   observe(position: string): void;
   /** Returns the index that a replica of the shard must have applied, or null if the read must be linearizable. */
   requiredIndex(shard: number): number | null;

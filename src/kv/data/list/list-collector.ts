@@ -229,12 +229,12 @@ export class ListCollector {
     );
   }
 
-  async #readView({ node, view }: SnapshotPart, page: Omit<PageRequest, 'timeoutMs' | 'maxStalenessMs'>) {
+  async #readView({ node, view, position }: SnapshotPart, page: Omit<PageRequest, 'timeoutMs' | 'maxStalenessMs'>) {
     const build = (timeoutMs: number): PageRequest => ({ ...page, view, maxStalenessMs: null, timeoutMs });
     const result = await this.#call.retry.request(node, listMethod, build);
     if (result.kind !== 'reply') return null;
     if (result.value === null) this.#obstacles.lostViewNode = node;
-    return result.value && { ...result.value, node };
+    return result.value && { ...result.value, node, position };
   }
 
   #onPage(shard: GroupId, page: PageResponse & { readonly node: NodeId }, isCutShort: boolean): void {

@@ -45,7 +45,6 @@ export const TOO_FREQUENT = fail('overloaded', 'this client opens snapshots too 
 
 interface Pin extends SnapshotPart {
   readonly index: number;
-  readonly position: string;
   readonly nextExpiryMs: number | null;
   readonly isSettled: boolean;
 }
@@ -114,8 +113,8 @@ export class SnapshotOpening {
 
   #succeed(pins: readonly Pin[]): PinnedSnapshot {
     this.#read.count('snapshot');
-    for (const { position } of pins) this.#context.session?.observe(position);
-    return { ranges: this.#ranges, parts: pins.map(({ shard, node, slots, view }) => ({ shard, node, slots, view })) };
+    const parts = pins.map(({ shard, node, slots, view, position }) => ({ shard, node, slots, view, position }));
+    return { ranges: this.#ranges, parts };
   }
 
   /** Pins all shards and confirms them. After a setback, no view stays pinned. */

@@ -9,7 +9,8 @@ const ranges = z.array(nameRangeSchema);
 export const viewSchema = z.object({ id: z.string(), clockMs: z.number() });
 export type ViewReference = z.infer<typeof viewSchema>;
 
-const part = z.object({ shard: z.number(), node: z.string(), slots, view: viewSchema });
+/** `position` is the result of `positionOf` when the view was pinned. */
+const part = z.object({ shard: z.number(), node: z.string(), slots, view: viewSchema, position: z.string() });
 export type SnapshotPart = z.infer<typeof part>;
 
 /** Each slot of the ranges belongs to exactly one part. */
