@@ -261,6 +261,12 @@ export interface EngineRange {
   readonly reverse?: boolean | undefined;
 }
 
+/** Approximately `bytes` of rows, before compression and including garbage, are stored at `key` and shortly before it. */
+export interface SizeMark {
+  readonly key: Buffer;
+  readonly bytes: number;
+}
+
 export interface EngineSnapshot {
   range(range: EngineRange): Promise<EngineRow[]>;
   close(): Promise<void>;
@@ -314,6 +320,8 @@ export interface StateEngine {
    * @param afterRead awaited after each part of the work; false ends the check
    */
   checkFiles?(afterRead: (work: Work) => Promise<boolean>): Promise<void>;
+  /** Tells where in a range the data lies, without reading its rows. Unsorted, and it may omit recent writes. */
+  sizeMarks?(range: Pick<EngineRange, 'gte' | 'lt'>): Promise<SizeMark[]>;
   /** Approximate size on disk. */
   sizeBytes(): Promise<number>;
   close(): Promise<void>;

@@ -26,6 +26,7 @@ export { declareLost, isDeclaredLost, withReusedId } from './model/map-delta.ts'
 export * from './model/map-schema.ts';
 export * from './model/member-change.ts';
 export * from './model/plan.ts';
+export * from './model/quotas.ts';
 export * from './model/read-only.ts';
 export * from './model/restore.ts';
 export { EPOCHS_KEPT, PLANS_KEPT } from './model/retention.ts';

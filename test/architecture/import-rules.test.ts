@@ -16,7 +16,7 @@ const LAYERS = {
   'src/kv/tools': 'logs import backup mirror bench',
   'src/kv/storage': 'engine store',
   'src/kv/cluster': 'rpc throttle time map capacity peers replica tasks outages executor membership',
-  'src/kv/data': 'snapshot-reads routing views list delete txn watch log lease broadcast',
+  'src/kv/data': 'snapshot-reads routing views list delete txn watch log lease broadcast space',
   'src/kv/reshard': 'cleanup load migration',
   'src/kv/maintenance': 'compaction verify recovery backup restore',
   'src/kv/telemetry': 'monitor metrics traces',

@@ -45,6 +45,7 @@ export const ERRORS = {
   slot_moving: { status: 503, title: 'Slot moving', retryable: true },
   unavailable: { status: 503, title: 'Unavailable', retryable: true },
   outcome_unknown: { status: 504, title: 'Outcome unknown', retryable: false },
+  quota_exceeded: { status: 507, title: 'Quota exceeded', retryable: false },
   internal: { status: 500, title: 'Internal error', retryable: false },
 } satisfies Record<string, ErrorDefinition>;
 
@@ -53,3 +54,7 @@ export type ErrorCode = keyof typeof ERRORS;
 /** True for the errors of a write to a key that only its lock or its log may change. Other keys are not affected. */
 export const isProtectedKey = ({ code }: { readonly code: ErrorCode }): boolean =>
   code === 'lock_held' || code === 'log_protected';
+
+/** True if the error of a transaction may be due to only some of its writes, so that the others would pass without them. */
+export const isOfSomeWrites = (error: { readonly code: ErrorCode; readonly reason?: string }): boolean =>
+  isProtectedKey(error) || error.code === 'read_only' || error.code === 'quota_exceeded' || error.reason === 'disk_full';

@@ -15,6 +15,7 @@ export type * from './admin/roles-and-tokens.ts';
 export type * from './admin/route.ts';
 export type * from './admin/routes.ts';
 export type * from './admin/settings.ts';
+export type * from './admin/space.ts';
 export type * from './admin/upgrade.ts';
 export type * from './admin/verification.ts';
 export type * from './auth/audited-write.ts';

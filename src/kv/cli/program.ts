@@ -31,6 +31,7 @@ import { compactCommand } from './commands/cluster/compact.ts';
 import { eventsCommand } from './commands/cluster/events.ts';
 import { mapCommand } from './commands/cluster/map.ts';
 import { nodesCommand } from './commands/cluster/nodes.ts';
+import { quotaCommand } from './commands/cluster/quota.ts';
 import { recoverCommand } from './commands/cluster/recover.ts';
 import { settingsCommand } from './commands/cluster/settings.ts';
 import { shardsCommand } from './commands/cluster/shards.ts';
@@ -39,6 +40,7 @@ import { upgradeCommand } from './commands/cluster/upgrade.ts';
 import { verifyCommand } from './commands/cluster/verify.ts';
 import { devCommand } from './commands/dev.ts';
 import { delCommand } from './commands/keys/del.ts';
+import { duCommand } from './commands/keys/du.ts';
 import { getCommand } from './commands/keys/get.ts';
 import { incrCommand } from './commands/keys/incr.ts';
 import { leaseCommand } from './commands/keys/lease.ts';
@@ -72,6 +74,7 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   incrCommand,
   touchCommand,
   listCommand,
+  duCommand,
   watchCommand,
   txnCommand,
   logCommand,
@@ -93,6 +96,7 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   shardsCommand,
   rolesCommand,
   tokensCommand,
+  quotaCommand,
   settingsCommand,
   recoverCommand,
   upgradeCommand,

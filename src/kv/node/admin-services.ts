@@ -141,6 +141,8 @@ export class AdminServices {
       secretBytes: ports.secretBytes,
       valueBytes: setup.valueBytes,
       kv: keys.kv,
+      quotaUsage: keys.quotaUsage,
+      folderSizes: keys.folderSizes,
       diskSpace: context.diskGuard,
       diskUse,
       automation: () => this.controllerTasks.automation,

@@ -161,6 +161,10 @@ export class ClusterNode {
     return this.#keys.openSnapshots;
   }
 
+  get quotaUsage(): KeyServices['quotaUsage'] {
+    return this.#keys.quotaUsage;
+  }
+
   get viewHolder(): KeyServices['viewHolder'] {
     return this.#keys.viewHolder;
   }

@@ -29,6 +29,9 @@ import { transact } from '../data/routing/transact.ts';
 import { serveEstimates } from '../data/snapshot-reads/key-estimates.ts';
 import { reserve } from '../data/snapshot-reads/reserve.ts';
 import { SnapshotService } from '../data/snapshot-reads/snapshot-service.ts';
+import { type FolderSizes, serveFolderSizes } from '../data/space/folder-sizes.ts';
+import { limitTransaction, limitWrite } from '../data/space/quota-gate.ts';
+import { QuotaUsage } from '../data/space/quota-usage.ts';
 import { servePartReads } from '../data/txn/part-reader.ts';
 import { ReadOnlyTransactions } from '../data/txn/read-only.ts';
 import { Transactions } from '../data/txn/transactions.ts';
@@ -53,6 +56,8 @@ export class KeyServices {
   readonly openSnapshots: SnapshotTable;
   readonly viewHolder: ViewHolder;
   readonly broadcaster: Broadcaster;
+  readonly quotaUsage: QuotaUsage;
+  readonly folderSizes: FolderSizes;
   readonly kv: KvService;
   readonly hasForwardedWrites: () => boolean;
   readonly #logWaits: LogWaits;
@@ -122,12 +127,16 @@ export class KeyServices {
     };
     const shardOf: KvService['shardOf'] = (key) =>
       (maps.map?.shards.length ?? 0) > 1 ? maps.ownerOf(slotOfKey(key)) : null;
+    this.folderSizes = serveFolderSizes(context);
+    this.quotaUsage = new QuotaUsage(context);
+    const route: Router['execute'] = (request, context, done, batch) =>
+      this.router.execute(limitWrite(this.quotaUsage, request), context, done, batch);
     this.coordination = new Coordination({
       ...context,
       audit,
       kv: {
-        execute: (request, context, done) => this.router.execute(request, context, done),
-        transact: (request, context) => transact(this.router, request, context, clusterClock.nowMs()),
+        execute: route,
+        transact: (request, context) => transact(this.router, limitTransaction(this.quotaUsage, request), context, clusterClock.nowMs()),
       },
       watch: (request, context) => watches.watch(request, context),
       shardOf,
@@ -141,7 +150,7 @@ export class KeyServices {
     const execute = audit.wrapExecute<SharedBatch>((request, context, done, batch) =>
       isLeasedPut(request)
         ? writes.execute(request, context, done)
-        : this.router.execute(withAppendTime(time, request), context, done, batch),
+        : route(withAppendTime(time, request), context, done, batch),
     );
     const commit = audit.wrapTransact((request, context) => writes.transact(withAppendTimes(time, request), context));
     const peers = () => (maps.map?.nodes ?? []).map(({ id }) => id).filter((id) => id !== self);
@@ -218,6 +227,7 @@ export class KeyServices {
     this.#logWaits.close();
     this.broadcaster.close();
     this.router.close();
+    this.quotaUsage.close();
     this.openSnapshots.close();
     this.viewHolder.views.releaseAll();
     this.snapshots.close();

@@ -6,6 +6,7 @@ import { shardMethods } from '../cluster/replica/shard-methods.ts';
 import { expiryTask, filterTask } from '../cluster/tasks/expiry-task.ts';
 import { initialSlotsTask } from '../cluster/tasks/initial-slots-task.ts';
 import { levelTask } from '../cluster/tasks/level-task.ts';
+import { quotaTask } from '../cluster/tasks/quota-task.ts';
 import { readOnlyTask } from '../cluster/tasks/read-only-task.ts';
 import { ShardMaintenance } from '../cluster/tasks/shard-maintenance.ts';
 import { BackupSource } from '../maintenance/backup/backup-source.ts';
@@ -52,6 +53,7 @@ export class ShardServices {
       forgetTask(context.throttle),
       expiryTask,
       filterTask(context.throttle),
+      quotaTask(context),
       watches.retention.trimTask,
       orphans.adoptionTask,
       keys.transactions.recovery,

@@ -2,6 +2,7 @@
 
 import type { GroupId, NodeId } from '../../raft/index.ts';
 import { inSameNode } from '../../raft/transport/worker-id.ts';
+import type { Quota } from './quotas.ts';
 import type { ReadOnlyList } from './read-only.ts';
 import type { Restore } from './restore.ts';
 import {
@@ -47,6 +48,7 @@ export type MapDelta =
   | { readonly kind: 'weights'; readonly weights: readonly ShardWeight[] }
   | { readonly kind: 'restore'; readonly restore: Restore }
   | { readonly kind: 'audit'; readonly prefixes: readonly string[] }
+  | { readonly kind: 'quotas'; readonly quotas: readonly Quota[] }
   | { readonly kind: 'read_only'; readonly list: ReadOnlyList }
   | { readonly kind: 'level'; readonly level: number; readonly targetLevel: number }
   /** Replaces the group's list of in-place rebuilds. */
@@ -135,6 +137,8 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
       return { restore: delta.restore };
     case 'audit':
       return { auditedPrefixes: delta.prefixes };
+    case 'quotas':
+      return { quotas: delta.quotas };
     case 'read_only':
       return { readOnly: delta.list };
     case 'level':

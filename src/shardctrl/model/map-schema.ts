@@ -14,6 +14,8 @@ export const nodeEntrySchema = z.object({
   incarnation: z.string(),
 });
 
+export const quotaSchema = z.object({ prefix: z.string(), limitBytes: count });
+
 export const membersSchema = z.array(z.object({ node: z.string(), replica: count }));
 const groupMembers = {
   members: membersSchema,
@@ -48,6 +50,7 @@ export const shardMapSchema: z.ZodType<ShardMap> = z.object({
   recovery: z.object({ generation: count, fence: count.nullable() }).optional(),
   restore: restoreSchema.optional(),
   auditedPrefixes: z.array(z.string()).optional(),
+  quotas: z.array(quotaSchema).optional(),
   readOnly: z.object({ epoch: count, prefixes: z.array(z.object({ hex: z.hex(), sinceEpoch: count })) }).optional(),
   level: count,
   targetLevel: count,

@@ -6,6 +6,7 @@
 import type { GroupId, NodeId, ReplicaId } from '../../raft/index.ts';
 import { inSameNode, isFirstWorker, nodeOfWorker, nodesOfWorkers } from '../../raft/transport/worker-id.ts';
 import { REPLICAS_DEFAULT, WEIGHT_DEFAULT } from './limits.ts';
+import type { Quota } from './quotas.ts';
 import type { ReadOnlyList } from './read-only.ts';
 import type { Restore } from './restore.ts';
 import type { SlotRanges } from './slot-ranges.ts';
@@ -107,6 +108,8 @@ export interface ShardMap {
   readonly recovery?: { readonly generation: number; readonly fence: number | null } | undefined;
   /** The setting `audit_writes`. It is part of the map because every node needs it for every write. Absent until set. */
   readonly auditedPrefixes?: readonly string[] | undefined;
+  /** Sorted by prefix. Absent until first used, which needs feature level 6. */
+  readonly quotas?: readonly Quota[] | undefined;
   /** The prefixes that only their mirrors may write. Absent until first used. */
   readonly readOnly?: ReadOnlyList | undefined;
   /** See `activeLevel` and `targetLevel`. */

@@ -50,6 +50,7 @@ const KINDS = {
   few_replicas: RISK,
   poor_spread: RISK,
   settings_differ: WARNING,
+  quota_low: WARNING,
   plan_paused: WARNING,
   automation_blocked: WARNING,
   no_spare_capacity: WARNING,

@@ -17,6 +17,7 @@ import { restoreRoutes } from './restore.ts';
 import { accessRoutes } from './roles-and-tokens.ts';
 import type { Handlers, RequestOf, ResponseOf } from './route.ts';
 import { settingsRoutes } from './settings.ts';
+import { spaceRoutes } from './space.ts';
 import { upgradeRoutes } from './upgrade.ts';
 import { verificationRoutes } from './verification.ts';
 
@@ -34,6 +35,7 @@ export const ADMIN_ROUTES = {
   ...restoreRoutes,
   ...recoveryRoutes,
   ...settingsRoutes,
+  ...spaceRoutes,
   ...upgradeRoutes,
   ...verificationRoutes,
 };

@@ -1,10 +1,10 @@
 /** Routes that read and change the cluster-wide settings. */
 import * as z from 'zod';
-import { MAX_DURATION_MS, MAX_KEY_BYTES, MIN_REBUILD_AFTER_MS, MIN_VERIFY_EVERY_MS } from '../limits/cluster-limits.ts';
+import { MAX_DURATION_MS, MAX_KEY_BYTES, MAX_QUOTA_PREFIX_BYTES, MIN_REBUILD_AFTER_MS, MIN_VERIFY_EVERY_MS } from '../limits/cluster-limits.ts';
 import { decodeText } from '../text/base64.ts';
 import { DURATION_PATTERN, parseDuration } from '../text/duration.ts';
 import type { Routes } from './route.ts';
-import { boundedArray, component, type Infer } from './schemas.ts';
+import { boundedArray, component, type Infer, integerIn } from './schemas.ts';
 
 const lastsAtLeast =
   (minMs: number) =>
@@ -16,13 +16,19 @@ const lastsAtLeast =
 /** Every node compares each write with all of them, and the shard map carries them. */
 const MAX_AUDITED_PREFIXES = 64;
 
-const auditedPrefix = z
-  .string()
-  .refine(
-    (prefix) => (decodeText(prefix, 'utf8')?.length ?? Number.POSITIVE_INFINITY) <= MAX_KEY_BYTES,
-    `must be valid UTF-8 of at most ${MAX_KEY_BYTES} bytes`,
-  );
-const auditedPrefixes = boundedArray(auditedPrefix, MAX_AUDITED_PREFIXES);
+const prefixOfAtMost = (maxBytes: number) =>
+  z
+    .string()
+    .refine(
+      (prefix) => (decodeText(prefix, 'utf8')?.length ?? Number.POSITIVE_INFINITY) <= maxBytes,
+      `must be valid UTF-8 of at most ${maxBytes} bytes`,
+    );
+const auditedPrefixes = boundedArray(prefixOfAtMost(MAX_KEY_BYTES), MAX_AUDITED_PREFIXES);
+
+export const quotaLimit = component('QuotaLimit', {
+  prefix: prefixOfAtMost(MAX_QUOTA_PREFIX_BYTES).describe('Up to 128 bytes; "" is all keys'),
+  limit_bytes: integerIn(1).describe('The limit on the bytes of the keys and values with the prefix'),
+});
 
 const settings = component('Settings', {
   rebuild_after: z
@@ -51,6 +57,7 @@ const settings = component('Settings', {
     .describe(
       'Prefixes of up to 1,024 bytes whose writes get an audit record; "" is all keys. Absent below feature level 5',
     ),
+  quotas: boundedArray(quotaLimit).optional().describe('All quotas; a change replaces them. Absent below feature level 6'),
 });
 
 /** Any JSON value. */
@@ -106,7 +113,7 @@ export const settingsRoutes = {
       .partial()
       .refine(
         (body) => Object.keys(body).length > 0,
-        'rebuild_after, auto_replace, auto_split_bytes, verify_every, audit_writes: set at least one',
+        'rebuild_after, auto_replace, auto_split_bytes, verify_every, audit_writes, quotas: set at least one',
       )
       .meta({ minProperties: 1 }),
     response: settings,

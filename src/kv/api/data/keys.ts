@@ -19,11 +19,24 @@ export interface Idempotency {
   readonly fingerprint: Uint8Array;
 }
 
+/**
+ * Bounds the bytes of keys and values that a write may add. In a transaction, the bound applies to the sum over the
+ * writes of a branch that have the same limit for the same prefix. See docs/design/quotas.md.
+ */
+export interface GrowthLimit {
+  /** The length of the quota's prefix, which is a prefix of the key. */
+  readonly prefixBytes: number;
+  /** What is left of the quota. Negative if a disk is full, so that the write must free space. */
+  readonly roomBytes: number;
+}
+
 /** The fields that every write has. */
 export interface KeyWrite {
   readonly key: Uint8Array;
   readonly condition: Condition;
   readonly idempotency: Idempotency | null;
+  /** Set only near a quota or on a full disk, by the node that has received the write. Needs feature level 6. */
+  readonly limits?: readonly GrowthLimit[] | undefined;
 }
 
 /** When a written key expires. At most one field is set; with none, it never does. */
@@ -183,7 +196,7 @@ export type WriteResult =
   /** `revision` is that of the entry and of the counter. */
   | { readonly kind: 'appended'; readonly position: string; readonly revision: number }
   /** The command was rejected, which fails the whole transaction that contains it. */
-  | { readonly kind: 'refused'; readonly error: Pick<ApiError, 'code' | 'detail'> }
+  | { readonly kind: 'refused'; readonly error: Pick<ApiError, 'code' | 'detail' | 'reason'> }
   /** The value or the sum is not a 64-bit integer. */
   | { readonly kind: 'not_a_number' }
   | { readonly kind: 'missing' }

@@ -33,6 +33,9 @@ export const MAX_BATCH_OPS = 1_000;
 export const MAX_JSON_BODY_BYTES = 4 * 1_048_576;
 /** Maximum number of fields and array elements in a JSON body. The largest batch has 11,000. */
 export const MAX_JSON_VALUES = 16_384;
+/** Every shard map carries the prefixes of all quotas. */
+export const MAX_QUOTA_PREFIX_BYTES = 128;
+
 /** How long a node tries a request that names no timeout. It outlasts an election or a cutover. */
 export const REQUEST_TIMEOUT_MS = 8_000;
 /** A replica that lags by more than this serves neither stale nor session reads. */

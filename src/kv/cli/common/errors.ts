@@ -54,6 +54,8 @@ function hintOf(error: QuorateError): string {
       return 'nothing was changed; retry later';
     case 'outcome_unknown':
       return 'check the result before retrying';
+    case 'quota_exceeded':
+      return "delete keys, or see 'quorate quota list'";
     case 'cursor_expired':
       return 'start again with --initial';
     case 'conflict':

@@ -14,6 +14,7 @@ import type {
   NodeView,
   OkToStopView,
   PlanView,
+  QuotaView,
   ReceiptsView,
   ReceiptView,
   RecoveryView,
@@ -21,6 +22,7 @@ import type {
   SettingsView,
   StatsView,
   UpgradeView,
+  UsageView,
   VerifyRunsView,
   VerifyView,
 } from '../../api/index.ts';
@@ -53,6 +55,7 @@ import type {
   SettingsOptions,
   StatsOptions,
   UndoOptions,
+  UsageOptions,
   VerifyOptions,
 } from './types.ts';
 
@@ -446,6 +449,51 @@ export class AdminClient extends AccessClient {
    */
   async compaction(options: CallOptions = {}): Promise<CompactionView> {
     return this.#admin('GET /v1/admin/compact', {}, options, 'nodes');
+  }
+
+  /**
+   * Returns the keys and bytes under a prefix, and its largest folders. Needs read access to the prefix.
+   * @param options the prefix, the depth of the folders, and whether an estimate is enough
+   * @throws QuorateError `unavailable` if `exact` is set, and the keys cannot be read within the timeout or a minute
+   * @example const { bytes, folders } = await client.admin.usage({ prefix: 'users/' });
+   */
+  async usage({ prefix = '', depth, delimiter, limit, exact, ...options }: UsageOptions = {}): Promise<UsageView> {
+    checkType('prefix', prefix instanceof Uint8Array ? '' : prefix, ['string']);
+    const encoded = { prefix: Buffer.from(prefix).toString('base64'), prefix_encoding: 'base64' } as const;
+    const query = { ...encoded, depth, delimiter, limit, exact };
+    return this.#admin('GET /v1/usage', query, options, 'folders', { isSlow: true });
+  }
+
+  /**
+   * Returns the quotas and their use, sorted by prefix.
+   * @param options.timeoutMs deadline of this call
+   * @throws QuorateError if no node responds until the deadline
+   * @example for (const { prefix, used_bytes } of await client.admin.quotas()) console.log(prefix, used_bytes);
+   */
+  async quotas(options: CallOptions = {}): Promise<readonly QuotaView[]> {
+    return (await this.#admin('GET /v1/admin/quotas', {}, options, 'quotas')).quotas;
+  }
+
+  /**
+   * Limits the bytes of the keys and values under a prefix, and returns all quotas. Writes that would add data beyond
+   * the limit then fail with `quota_exceeded`.
+   * @param prefix up to 128 bytes; the empty prefix is all keys
+   * @throws QuorateError `conflict` if there are 256 other quotas
+   * @example await client.admin.setQuota('sessions/', 10 * 2 ** 30);
+   */
+  async setQuota(prefix: string, limitBytes: number, options: CallOptions = {}): Promise<readonly QuotaView[]> {
+    const body = { prefix, limit_bytes: limitBytes };
+    return (await this.#admin('PUT /v1/admin/quotas', body, options, 'quotas', { longRunning: true })).quotas;
+  }
+
+  /**
+   * Removes the quota of a prefix, and returns the remaining quotas.
+   * @param prefix exactly as it was set
+   * @throws QuorateError `not_found` if the prefix has no quota
+   * @example await client.admin.removeQuota('sessions/');
+   */
+  async removeQuota(prefix: string, options: CallOptions = {}): Promise<readonly QuotaView[]> {
+    return (await this.#admin('POST /v1/admin/quotas/remove', { prefix }, options, 'quotas')).quotas;
   }
 
   /**

@@ -1,4 +1,5 @@
 /** Options of the administrative methods. */
+import type { KeyInput } from '../arguments.ts';
 import type { CallOptions } from '../types.ts';
 
 export interface StatsOptions extends CallOptions {
@@ -122,4 +123,17 @@ export interface RecoverOptions extends CallOptions {
   readonly lost: readonly string[];
   /** The code from the preview. Without it, nothing changes. */
   readonly confirm?: string | undefined;
+}
+
+export interface UsageOptions extends CallOptions {
+  /** Default: all keys. */
+  readonly prefix?: KeyInput | undefined;
+  /** How many levels of folders to return, from 0 to 16. Default: 1. */
+  readonly depth?: number | undefined;
+  /** Ends the name of a folder. Default: `/`. */
+  readonly delimiter?: string | undefined;
+  /** The most folders to return, up to 1,000. Default: 100. */
+  readonly limit?: number | undefined;
+  /** Read every key, instead of a sample of a large range. */
+  readonly exact?: boolean | undefined;
 }

@@ -33,6 +33,8 @@ export interface Call extends Pick<HttpRequest, 'method' | 'body' | 'stream'> {
   readonly sendTimeout?: boolean;
   /** After a timeout or error response, give the next attempt all the remaining time. */
   readonly longRunning?: boolean;
+  /** The call is slow by design, so even its first attempt gets all the time. */
+  readonly isSlow?: boolean;
   /** The call contains a revision or a cursor, so it fails instead of following the client to another cluster. */
   readonly bound?: boolean;
   /** The node for the first attempt. */

@@ -14,6 +14,8 @@ import {
   groupsOf,
   intersectSlots,
   isFormed,
+  NO_QUOTAS,
+  type Quota,
   NO_READ_ONLY,
   NO_SLOTS,
   type ReadOnlyList,
@@ -71,6 +73,10 @@ export class ShardMapCache {
   /** The cluster's active feature level; the first level before the first map. */
   get level(): number {
     return activeLevel(this.#map);
+  }
+
+  get quotas(): readonly Quota[] {
+    return this.#map?.quotas ?? NO_QUOTAS;
   }
 
   get readOnly(): ReadOnlyList {

@@ -51,6 +51,8 @@ export const Method = {
   PeerQuery: 85,
   EstimateKeys: 86,
   LockedKeys: 90,
+  Quotas: 95,
+  FolderSizes: 96,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 

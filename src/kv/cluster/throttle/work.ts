@@ -22,6 +22,8 @@ export const WORK_KINDS = {
   verify: { weight: 1 / 16, share: 2 },
   /** The rebuild of an idempotency filter. Keyed writes cost more until it has ended. */
   filter: { weight: 1 / 16, share: 4 },
+  /** The count of the keys under a quota. Until it has ended, the quota's use is underestimated. */
+  quota: { weight: 1 / 16, share: 4 },
   /** Deleting the dirty keys and tombstones of a move, through the shard's log. */
   forget: { weight: 1 / 8, share: 1 },
   cleanup: { weight: 1 / 16, share: 1 },

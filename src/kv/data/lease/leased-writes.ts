@@ -1,4 +1,5 @@
 /** Runs the writes that name a lease. Each becomes a transaction that also adds its key to the lease's members. */
+import { isOfSomeWrites } from '../../api/errors.ts';
 import { asBuffer } from '../../../raft/byte-reader.ts';
 import type { Timer } from '../../../raft/index.ts';
 import { OP_TRAITS } from '../../api/data/op-traits.ts';
@@ -198,13 +199,13 @@ export class LeasedWrites {
 
   async #putAll(puts: readonly QueuedPut[], mayPrune = true): Promise<void> {
     const outcome = await this.#attempt(puts, mayPrune);
-    const hasProtectedKey =
-      outcome.kind === 'failed' && ['lock_held', 'log_protected', 'read_only'].includes(outcome.error.code);
-    if ((isFull(outcome) || hasProtectedKey) && puts.length > 1) {
-      // Some of the keys may still fit, and a put to a protected key must not fail the others. A full lease has been pruned.
+    const hasRefusedPut =
+      outcome.kind === 'failed' && isOfSomeWrites(outcome.error);
+    if ((isFull(outcome) || hasRefusedPut) && puts.length > 1) {
+      // Some of the keys may still fit, and a put that is refused must not fail the others. A full lease has been pruned.
       const half = puts.length >> 1;
-      await this.#putAll(puts.slice(0, half), mayPrune && hasProtectedKey);
-      return this.#putAll(puts.slice(half), mayPrune && hasProtectedKey);
+      await this.#putAll(puts.slice(0, half), mayPrune && hasRefusedPut);
+      return this.#putAll(puts.slice(half), mayPrune && hasRefusedPut);
     }
     complete(puts, outcome);
   }

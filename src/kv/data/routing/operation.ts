@@ -1,5 +1,6 @@
 /** The state of one key request across its attempts, and the error it fails with if none of them succeeds. */
 
+import { FULL_DISK_REMEDY } from '../../api/data/growth-limits.ts';
 import { type Clock, type GroupId, type NodeId, wallClockOffsetMs } from '../../../raft/index.ts';
 import { shardName, slotOfKey } from '../../../shardctrl/index.ts';
 import { valueBytesOf } from '../../api/data/op-traits.ts';
@@ -109,8 +110,10 @@ export class Operation {
   readonly context: RequestContext;
   readonly slot: number;
   deadlineMs: number;
-  /** The encoded write; null for a read. */
-  readonly command: Buffer | null;
+  /** The encoded write; null for a read. It is replaced if a full disk rejects a write that frees space. */
+  command: Buffer | null;
+  /** The memory for which the operation is admitted. */
+  readonly valueBytes: number;
   readonly #done: (outcome: Outcome) => void;
   readonly #clock: Pick<Clock, 'monotonicMs' | 'wallMs'>;
   /** Offset between the wall and monotonic clocks when the request arrived. */
@@ -131,6 +134,8 @@ export class Operation {
   batch: SharedBatch | undefined;
   /** See `continueFrom`. */
   isContinuation = false;
+  /** Whether `asFreeingCommand` has been asked about the write. */
+  freeing: 'unasked' | 'asking' | 'answered' = 'unasked';
   finished = false;
   /** Called before the outcome is delivered. */
   onFinish: ((operation: Operation) => void) | null = null;
@@ -147,6 +152,8 @@ export class Operation {
     this.request = request;
     this.context = context;
     this.command = command;
+    const isCommand = request.kind === 'txn' || request.kind === 'command' || request.kind === 'batch';
+    this.valueBytes = isCommand ? command!.length : valueBytesOf(request);
     this.slot = slotOfKey(request.key);
     this.deadlineMs = clock.monotonicMs() + context.timeoutMs;
     this.#done = done;
@@ -189,12 +196,6 @@ export class Operation {
   /** Differs from `shard` for a transaction that waits for another participant. */
   get awaitedShard(): GroupId {
     return this.inFlight || this.waitReason.kind === 'no_map' ? this.shard : this.waitReason.shard;
-  }
-
-  get valueBytes(): number {
-    const { request } = this;
-    const isCommand = request.kind === 'txn' || request.kind === 'command' || request.kind === 'batch';
-    return isCommand ? this.command!.length : valueBytesOf(request);
   }
 
   /** True for a read, or a write that has an idempotency key or is harmless to repeat. */
@@ -332,7 +333,7 @@ function timeoutError(reason: WaitReason, slot: number, timeoutMs: number, unhea
       return { code: 'unavailable', detail, shard };
     }
     case 'disk_full': {
-      const detail = `shard ${shard} is out of disk space (leader full, or most members nearly full)`;
+      const detail = `shard ${shard} is out of disk space (leader full, or most members nearly full): ${FULL_DISK_REMEDY}`;
       return { code: 'unavailable', detail, shard, reason: 'disk_full' };
     }
     case 'clock_unsynced': {

@@ -37,6 +37,9 @@ export interface PendingOperationsOptions extends Components<'self' | 'clock' | 
   readonly describeUnhealthy: (shard: GroupId) => string;
 }
 
+/** See `asFreeingCommand`. */
+type AsFreeing = (operation: Operation, consistency: 'linearizable' | 'stale') => Promise<Buffer | null>;
+
 const clientOf = ({ context }: Operation): string => (context.allowance ?? UNLIMITED).client;
 
 export class PendingOperations {
@@ -45,6 +48,7 @@ export class PendingOperations {
   readonly #options: PendingOperationsOptions;
   readonly #startAttempt: (operation: Operation) => void;
   readonly #stuckLockError: (operation: Operation) => ApiError | null;
+  readonly #asFreeing: AsFreeing;
   readonly #active = new InflightRequests();
   readonly #admission: Admission;
   readonly #waiting = new Set<Operation>();
@@ -57,7 +61,9 @@ export class PendingOperations {
     options: PendingOperationsOptions,
     startAttempt: (operation: Operation) => void,
     stuckLockError: (operation: Operation) => ApiError | null,
+    asFreeing: AsFreeing,
   ) {
+    this.#asFreeing = asFreeing;
     this.#stuckLockError = stuckLockError;
     this.#options = options;
     this.#startAttempt = startAttempt;
@@ -133,14 +139,32 @@ export class PendingOperations {
 
   /** Parks the operation until `wake` or its next retry. Polling covers events on other nodes, such as an unfreeze. */
   wait(operation: Operation, reason: WaitReason): void {
-    // Fail at once if the shard is full: space is not freed that soon. If only its leader is full, wait for a new one.
-    const mayBeFull = reason.kind === 'disk_full' || (reason.kind === 'no_leader' && operation.addsData);
-    if (mayBeFull && operation.maybeApplied === 0 && this.#options.isFull(reason.shard))
-      return operation.failForSpace(this.#options.maps.epoch, reason.shard);
+    if (operation.freeing === 'asking') return;
     operation.waitReason = reason;
+    if (reason.kind === 'disk_full' || (reason.kind === 'no_leader' && operation.addsData)) {
+      const isFull = this.#options.isFull(reason.shard);
+      if (operation.freeing === 'unasked' && operation.addsData && (isFull || reason.kind === 'disk_full'))
+        return this.#retryIfFreeing(operation, reason);
+      // Fail at once if the shard is full: space is not freed that soon. If only its leader is full, wait for a new one.
+      if (isFull && operation.maybeApplied === 0) return operation.failForSpace(this.#options.maps.epoch, reason.shard);
+    }
     const retryMs = operation.attempt > FAST_ATTEMPTS ? SLOW_RETRY_MS - SWEEP_MS : RETRY_MS;
     operation.retryAtMs = this.#options.clock.monotonicMs() + retryMs;
     this.#waiting.add(operation);
+  }
+
+  #retryIfFreeing(operation: Operation, reason: WaitReason): void {
+    operation.freeing = 'asking';
+    operation.retryAtMs = operation.deadlineMs;
+    // Without a leader, a linearizable read would only delay the error.
+    void this.#asFreeing(operation, reason.kind === 'no_leader' ? 'stale' : 'linearizable').then((command) => {
+      operation.freeing = 'answered';
+      if (operation.finished) return;
+      if (command === null) return this.wait(operation, reason);
+      operation.command = command;
+      this.#waiting.add(operation);
+      this.attemptNow(operation);
+    });
   }
 
   /** Ends the attempt and parks its operation. Ignores a superseded attempt. */

@@ -29,6 +29,7 @@ import { Attempt } from './attempt.ts';
 import { AttemptHandler, type AttemptHandlerOptions } from './attempt-handler.ts';
 import { Bundler } from './bundle.ts';
 import { encodeGetRequest, encodeWriteRequest } from './forward-codec.ts';
+import { asFreeingCommand, type FreeingOptions } from './freeing-writes.ts';
 import { JoinedWrites } from './joined-writes.ts';
 import { LeaderSearch } from './leader-search.ts';
 import {
@@ -77,10 +78,12 @@ export class Router {
 
   constructor(options: RouterOptions) {
     this.#options = options;
+    const get: FreeingOptions['get'] = (request, context) => new Promise((done) => this.execute(request, context, done));
     this.#pending = new PendingOperations(
       options,
       (operation) => this.#attempt(operation),
       (operation) => (options.outages.isEmpty ? null : options.outages.errorOf([], this.#stuckLocksOf(operation))),
+      (operation, consistency) => asFreeingCommand({ maps: options.maps, isFull: options.isFull, get }, operation, consistency),
     );
     this.#readTimeouts = new AdaptiveTimeout(options.attemptMs);
     this.#search = new LeaderSearch(options, () => this.wake());

@@ -6,6 +6,7 @@
  * There is one queue for each `CommitPlan`. A transaction starts at once if its queue is idle. Otherwise it waits, and
  * shares the queue's next commit with the other transactions that have arrived meanwhile.
  */
+import { limitsOf } from '../../api/data/growth-limits.ts';
 import type { Clock } from '../../../raft/index.ts';
 import { valueBytesOf } from '../../api/data/op-traits.ts';
 import { withTimeout } from '../../cluster/rpc/waiting.ts';
@@ -45,6 +46,9 @@ function weightOf({ compare, success, failure }: TxnPart): number {
 export const mayShare = (txn: TxnPart): boolean =>
   !txn.limitsStoredBytes &&
   txn.ranges === undefined &&
+  // The home evaluates members on copies of records, which do not show the sizes that growth limits depend on.
+  !txn.success.some(limitsOf) &&
+  !txn.failure.some(limitsOf) &&
   weightOf(txn) <= MAX_MEMBER_WEIGHT &&
   appendsOf(txn).every((op, _, [first]) => lockKeyOf(op).slot === lockKeyOf(first!).slot);
 

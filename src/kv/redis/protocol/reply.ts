@@ -73,6 +73,7 @@ const ERROR_CLASSES: Partial<Record<ApiError['code'], string>> = {
   unauthenticated: 'NOAUTH',
   permission_denied: 'NOPERM',
   read_only: 'READONLY',
+  quota_exceeded: 'OOM',
   overloaded: 'TRYAGAIN',
   no_leader: 'TRYAGAIN',
   slot_moving: 'TRYAGAIN',

@@ -12,7 +12,7 @@
  */
 
 import { type Caller, toRead, toWrite } from '../../api/auth/access.ts';
-import { isProtectedKey } from '../../api/errors.ts';
+import { isOfSomeWrites } from '../../api/errors.ts';
 import type { ApiError, RequestContext } from '../../api/index.ts';
 import { READ_COPIES, type Reservation } from '../../api/limits/allowance.ts';
 import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../api/limits/cluster-limits.ts';
@@ -374,10 +374,9 @@ export class OptimisticCommit {
       error.code === 'no_leader' &&
       !this.#isOver(DEADLINE_SLACK_MS) &&
       !live.some((step) => this.#dependsOnShard(step, error));
-    // Fewer steps may fit the size limit, or may not write a held lock, a log or a read-only key. A shard whose disk is
-    // full still serves the steps that only read or delete.
-    const isOfSomeSteps = isProtectedKey(error) || error.code === 'read_only' || error.reason === 'disk_full';
-    if ((isTooLarge || hasUnknownCause || isOfSomeSteps) && live.length > 1)
+    // Fewer steps may fit the size limit, or may not write a held lock, a log or a read-only key. A full disk or quota
+    // still admits the steps that only read or free space.
+    if ((isTooLarge || hasUnknownCause || isOfSomeWrites(error)) && live.length > 1)
       return this.#truncate(steps.indexOf(live[live.length >> 1]!));
     const failure = errorReply(error);
     // After an unknown outcome, the commit may have been applied. Running a step again could apply it twice, so every

@@ -26,6 +26,8 @@ import type { OutdatedPeers } from '../../cluster/peers/outdated-peers.ts';
 import type { Readmission } from '../../cluster/peers/readmission.ts';
 import type { RemovedIds } from '../../cluster/peers/removed-ids.ts';
 import type { ServiceState } from '../../cluster/peers/service-state.ts';
+import type { FolderSizes } from '../../data/space/folder-sizes.ts';
+import type { QuotaUsage } from '../../data/space/quota-usage.ts';
 import type { CutCoordinator } from '../../maintenance/backup/cut-coordinator.ts';
 import type { DiskUse } from '../../maintenance/compaction/disk-use.ts';
 import type { VerifyService } from '../../maintenance/verify/verify-service.ts';
@@ -38,6 +40,8 @@ export interface AdminContext extends NodeComponents {
   readonly secretBytes: (length: number) => Buffer;
   readonly valueBytes: number;
   readonly kv: Pick<KvService, 'list' | 'leases'>;
+  readonly quotaUsage: QuotaUsage;
+  readonly folderSizes: FolderSizes;
   readonly auth: Pick<Authenticator, 'tokensLeftMs' | 'rejectsStoredTokens'>;
   readonly openAccess: Pick<OpenAccess, 'mode' | 'refusal' | 'isUninformed'>;
   readonly commonSettings: CommonSettings;

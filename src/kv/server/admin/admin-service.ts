@@ -18,6 +18,7 @@ import { planHandlers } from './plans/plan-handlers.ts';
 import { readOnlyHandlers } from './read-only-handlers.ts';
 import { restoreHandlers } from './restore-handlers.ts';
 import { settingsHandlers } from './settings-handlers.ts';
+import { spaceHandlers } from './space-handlers.ts';
 import { clusterHandlers } from './status/cluster-handlers.ts';
 import { readiness } from './status/readiness.ts';
 import { upgradeHandlers } from './upgrade-handlers.ts';
@@ -36,6 +37,7 @@ export function createAdminService(context: AdminContext): AdminService {
     ...readOnlyHandlers(context),
     ...restoreHandlers(context),
     ...settingsHandlers(context),
+    ...spaceHandlers(context),
     ...upgradeHandlers(context),
     stats: async ({ window_s }, timeoutMs) => ok(await monitor.stats(window_s, timeoutMs)),
     events: async (query, timeoutMs) => ok(await monitor.events(query, timeoutMs)),

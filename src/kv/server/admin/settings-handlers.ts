@@ -1,9 +1,12 @@
 /** Handles the routes for the cluster-wide settings, which the controller stores. */
+import { changeQuotas } from './space-handlers.ts';
 import { isDeepStrictEqual } from 'node:util';
 import {
   activeLevel,
   type ClusterSettings,
   LEVEL_5,
+  LEVEL_6,
+  NO_QUOTAS,
   SETTINGS_DEFAULT,
   type ShardMap,
   verifyIntervalMs,
@@ -37,12 +40,18 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
         auto_split_bytes: autoSplitBytes,
         verify_every: verifyEvery,
         audit_writes: auditWrites,
+        quotas,
       },
       timeoutMs,
     ) {
       const error = auditWrites === undefined ? null : context.maps.requireLevel(LEVEL_5, 'audit_writes');
       if (error !== null) return { ok: false, error };
       const deadline = new Deadline(context.clock, timeoutMs);
+      if (quotas !== undefined) {
+        const set = quotas.map(({ prefix, limit_bytes: limitBytes }) => ({ prefix, limitBytes }));
+        const changed = await changeQuotas(context, { remove: 'all', set }, deadline);
+        if (!changed.ok) return changed;
+      }
       const before = await context.controller.members(timeoutMs);
       if (before === null) return controllerTimeout(context, 'no_leader');
       const change = {
@@ -67,7 +76,7 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
 
 function snapshotOf(settings: ClusterSettings, map: ShardMap): SettingsSnapshot {
   const values = settingValues(settingsView(settings, map), settings.balance);
-  const defaultView = settingsView(SETTINGS_DEFAULT, { ...map, auditedPrefixes: [] });
+  const defaultView = settingsView(SETTINGS_DEFAULT, { ...map, auditedPrefixes: [], quotas: [] });
   const defaults = settingValues(defaultView, SETTINGS_DEFAULT.balance);
   // The controller records this for no other setting.
   const isChosen = (name: string): boolean => name === 'rebuild_after' && settings.rebuildAfterSource === 'operator';
@@ -86,5 +95,8 @@ function settingsView(settings: ClusterSettings, map: ShardMap): SettingsView {
     auto_split_bytes: autoSplitBytes,
     verify_every: everyMs === null ? null : formatInterval(everyMs),
     ...(activeLevel(map) >= LEVEL_5 && { audit_writes: [...(map.auditedPrefixes ?? [])] }),
+    ...(activeLevel(map) >= LEVEL_6 && {
+      quotas: (map.quotas ?? NO_QUOTAS).map(({ prefix, limitBytes }) => ({ prefix, limit_bytes: limitBytes })),
+    }),
   };
 }

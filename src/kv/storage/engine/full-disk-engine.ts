@@ -13,6 +13,7 @@ import {
   type EngineRow,
   type EngineSnapshot,
   isDiskFull,
+  type SizeMark,
   type ReclaimOutcome,
   type StateEngine,
   type ThrottledJob,
@@ -228,6 +229,10 @@ export class FullDiskEngine implements StateEngine {
 
   reclaim(minGarbageShare: number, pace?: ThrottledJob['pace']): Promise<ReclaimOutcome> {
     return this.#unlessFull((level) => level.reclaim(minGarbageShare, pace), 'disk_full');
+  }
+
+  sizeMarks(range: Pick<EngineRange, 'gte' | 'lt'>): Promise<SizeMark[]> {
+    return this.#unlessFull((level) => level.sizeMarks(range), []);
   }
 
   checkFiles(afterRead: (work: Work) => Promise<boolean>): Promise<void> {

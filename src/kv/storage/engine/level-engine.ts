@@ -6,6 +6,7 @@
  * does after syncing the tables and the MANIFEST.
  */
 
+import { sizeMarks } from './size-marks.ts';
 import { readdir, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -16,6 +17,7 @@ import type {
   EngineRow,
   EngineSnapshot,
   ReclaimOutcome,
+  SizeMark,
   StateEngine,
   ThrottledJob,
 } from '../../../raft/index.ts';
@@ -35,6 +37,10 @@ import { type LevelManifest, readManifest } from './recovery/manifest.ts';
 import { markSuspect } from './recovery/table-check.ts';
 import type { SerialQueue } from './serial-queue.ts';
 
+/** Less data than this needs no size marks. */
+const MIN_MARKED_BYTES = 256 * 1024;
+/** How long `sizeMarks` waits for recent writes to reach a table. */
+const MAX_FLUSH_WAIT_MS = 400;
 /** Sorts below every key in use. Compacting this empty range only flushes the memtable. */
 const UNUSED_KEY = Buffer.alloc(0);
 /** Deletions below and above every key in use. */
@@ -235,6 +241,16 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
   tables(): TableFile[] {
     if (this.#closing !== null) return [];
     return liveTables(this.#db).map(({ name, sizeBytes }) => ({ path: join(this.#directory, name), sizeBytes }));
+  }
+
+  async sizeMarks(range: Pick<EngineRange, 'gte' | 'lt'>): Promise<SizeMark[]> {
+    // Only tables have marks. A range that is small in them has at most a memtable more, so the caller can read all of it.
+    const isLarge = (await this.#db.approximateSize(range.gte, range.lt)) > MIN_MARKED_BYTES;
+    if (!isLarge) return [];
+    const unflushedBytes = await bytesOfFiles(this.#directory, await this.#logs());
+    if (unflushedBytes > MIN_MARKED_BYTES && (await this.canFlush()))
+      await Promise.race([this.flush(), sleep(MAX_FLUSH_WAIT_MS)]);
+    return sizeMarks(this.#directory, this.#closing === null ? liveTables(this.#db) : [], range);
   }
 
   isCompacting(): boolean {

@@ -2,7 +2,7 @@
 
 import { asBuffer, DecodeError, wholeNumber } from '../../../raft/byte-reader.ts';
 import { FIRST_LEVEL, LEVEL_5, LEVEL_6 } from '../../../shardctrl/index.ts';
-import type { WriteCommand } from '../../api/data/keys.ts';
+import type { TxnOp, WriteCommand } from '../../api/data/keys.ts';
 import { WRITES } from './commands/apply-write.ts';
 import { requiredLevel } from './commands/definition.ts';
 import {
@@ -116,8 +116,13 @@ export const isBatch = (command: Uint8Array): boolean => definitionIn(command)?.
 export const isKeyWrite = (command: Uint8Array): boolean => definitionIn(command)?.isWrite === true;
 
 /** True if the command can grow the shard. */
-export const addsData = (command: Uint8Array): boolean =>
-  definitionIn(command)?.addsData === true || hasTrait(command, Trait.AddsData);
+export function addsData(command: Uint8Array): boolean {
+  const definition = definitionIn(command);
+  return (definition?.addsData === true && !definition.isWrite) || hasTrait(command, Trait.AddsData);
+}
+
+/** True if a write of this kind can grow the shard. */
+export const mayGrow = (op: TxnOp): boolean => op.kind !== 'get' && WRITES[op.kind].addsData === true;
 
 /** True for a write that sets an expiry, whose effect depends on an accurate timestamp. */
 export const hasTtl = (command: Buffer): boolean => hasTrait(command, Trait.HasTtl);

@@ -7,6 +7,7 @@ export type {
 export type { BackupPage, BackupView } from './backup/backup-view.ts';
 export {
   addsData,
+  mayGrow,
   commandWithTraits,
   decodeCommand,
   decodeKeyWrite,
@@ -97,3 +98,5 @@ export type { Checkpoint, CheckpointReport, CheckpointRequest } from './verify/c
 export type { ScanPace } from './verify/each-row.ts';
 export type { Finding } from './verify/findings.ts';
 export type { ListedRecord, RecordListing } from './verify/record-listing.ts';
+export type { QuotaCount } from './state/quota-counts.ts';
+export type { FolderSize } from './sizes/folder-tally.ts';

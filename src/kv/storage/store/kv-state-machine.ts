@@ -3,6 +3,8 @@
  * deterministic: its only inputs are stored rows and log entries, which carry the leader's timestamp.
  */
 
+import type { QuotaCounts } from './state/quota-counts.ts';
+import { folderSizes, type HasTime, type ShardSizes, type SizesRequest } from './sizes/folder-sizes.ts';
 import { asBuffer } from '../../../raft/byte-reader.ts';
 import type {
   EngineRow,
@@ -12,6 +14,7 @@ import type {
   StateMachine,
   ThrottledJob,
   ViewableRows,
+  Work,
 } from '../../../raft/index.ts';
 import {
   type MoveId,
@@ -417,6 +420,19 @@ export class KvStateMachine implements StateMachine {
 
   estimateKeys(prefixes: readonly Buffer[], nowMs: number): Promise<KeyEstimate[]> {
     return estimateKeys(this.#opened, this.#rows, this.#servedNow(), prefixes, nowMs);
+  }
+
+  folderSizes(request: SizesRequest, hasTime: HasTime): Promise<ShardSizes | null> {
+    return folderSizes(this.#opened, this.#rows, () => this.#servedNow(), request, hasTime);
+  }
+
+  get quotaCounts(): Pick<QuotaCounts, 'isCurrent' | 'track' | 'counts'> {
+    return this.#opened.quotaCounts;
+  }
+
+  /** See `QuotaCounts.scan`. */
+  scanForQuotas(step: Work): Promise<Work | null> {
+    return this.#opened.quotaCounts.scan(this.#rows, step);
   }
 
   /** See `consumerKeys` in state/consumer-index.ts. */

@@ -4,6 +4,7 @@ import { authMetrics } from './auth.ts';
 import { clusterMetrics, planMetrics } from './cluster.ts';
 import { consumerMetrics } from './consumers.ts';
 import type { Metric } from './metric.ts';
+import { quotaMetrics } from './quotas.ts';
 import { raftMetrics } from './raft.ts';
 import { leaseMetrics, requestMetrics, snapshotReadMetrics, transactionMetrics, watchMetrics } from './requests.ts';
 import type { MetricSources } from './sources.ts';
@@ -17,6 +18,7 @@ export const nodeMetrics = (self: NodeId, node: MetricSources, log: LogStorage):
   ...watchMetrics(node),
   ...leaseMetrics(node),
   ...consumerMetrics(node),
+  ...quotaMetrics(node),
   ...authMetrics(node),
   ...clusterMetrics(self, node),
   ...raftMetrics(node),

@@ -11,6 +11,7 @@ import type { RateController } from '../../cluster/throttle/rate-controller.ts';
 import type { Coordination } from '../../data/lease/coordination.ts';
 import type { Router } from '../../data/routing/router.ts';
 import type { SnapshotService } from '../../data/snapshot-reads/snapshot-service.ts';
+import type { QuotaUsage } from '../../data/space/quota-usage.ts';
 import type { Transactions } from '../../data/txn/transactions.ts';
 import type { SnapshotTable } from '../../data/views/snapshot-table.ts';
 import type { ViewHolder } from '../../data/views/view-holder.ts';
@@ -34,6 +35,7 @@ export interface MetricSources
   readonly snapshots: SnapshotService;
   readonly openSnapshots: SnapshotTable;
   readonly viewHolder: ViewHolder;
+  readonly quotaUsage: QuotaUsage;
   readonly transactions: Transactions;
   readonly watches: WatchService;
   readonly coordination: Coordination;

@@ -14,6 +14,7 @@ import type { EntryContext } from './define.ts';
 import * as members from './members.ts';
 import * as planLifecycle from './plan-lifecycle.ts';
 import * as planStart from './plan-start.ts';
+import * as quotas from './quotas.ts';
 import * as readOnly from './read-only.ts';
 import * as recovery from './recovery.ts';
 import * as replacement from './replacement.ts';
@@ -30,6 +31,7 @@ const COMMANDS = Object.values({
   ...members,
   ...planLifecycle,
   ...planStart,
+  ...quotas,
   ...readOnly,
   ...recovery,
   ...replacement,

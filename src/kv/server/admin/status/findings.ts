@@ -3,6 +3,8 @@
  * metrics only present the result. See docs/design/status.md.
  */
 
+import { FULL_DISK_REMEDY } from '../../../api/data/growth-limits.ts';
+import { escapeControls } from '../../../api/text/terminal.ts';
 import type { GroupId, NodeId } from '../../../../raft/index.ts';
 import {
   inSameNode,
@@ -56,6 +58,8 @@ import type { AdminContext } from '../admin-context.ts';
 const MAX_SEPARATE_NODES = 3;
 /** Hashed shards reach the size for a split together, so one full disk can block dozens of splits. */
 const MAX_OBSTACLES = 4;
+/** The alert uses the same share. */
+const QUOTA_WARNING_SHARE = 0.8;
 /** Allows for a daily backup that takes an hour. The alert uses the same age. */
 const MAX_BACKUP_AGE_MS = 25 * 3_600_000;
 
@@ -95,6 +99,7 @@ export function assessCluster(seen: Observation, context: AdminContext): Cluster
     linkFindings,
     maintenanceFindings,
     workerFindings,
+    quotaFindings,
   ];
   const findings = checks.flatMap((check) => [...check(seen, context)]);
   const servesKeys = findings.every(({ severity }) => severity !== 'critical');
@@ -170,12 +175,22 @@ function* dataFindings({ map, diverged, verification }: Observation, { diskSpace
   if (isRecovering(map))
     yield findingOf('recovery_unfinished', "'quorate recover' has not finished: run it again if it was interrupted");
   const full = map.shards.flatMap(({ id }) => (diskSpace.acceptsWrites(id) ? [] : id));
-  yield* about('shard_full', full, 'rejects|reject writes other than deletions: delete keys or add disk space');
+  yield* about('shard_full', full, `rejects|reject writes that add data: ${FULL_DISK_REMEDY}`);
   const different = (verification?.problems ?? []).flatMap(({ shard, result, detail }) =>
     result === 'differences' ? `${shard} (${detail})` : [],
   );
   if (different.length > 0)
     yield findingOf('verification_differences', `verification found differences in ${listed(different)}`);
+}
+
+function* quotaFindings(_: Observation, { quotaUsage }: AdminContext) {
+  const texts = quotaUsage.quotas
+    .map(({ prefix, limitBytes, ledger }) => ({ prefix, share: ledger.usedBytes / limitBytes }))
+    .filter(({ share }) => share >= QUOTA_WARNING_SHARE)
+    .sort((a, b) => b.share - a.share)
+    .map(({ prefix, share }) => `${escapeControls(JSON.stringify(prefix))} (${Math.floor(100 * share)} %)`);
+  if (texts.length > 0)
+    yield findingOf('quota_low', `little or nothing is left of the quota of ${listed(texts)}: see 'quorate quota list'`);
 }
 
 function* planFindings(seen: Observation, context: AdminContext) {

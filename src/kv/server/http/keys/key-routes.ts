@@ -74,6 +74,7 @@ const WRITE_ERRORS = [
   'lock_held',
   'log_protected',
   'read_only',
+  'quota_exceeded',
   'outcome_unknown',
 ] as const;
 

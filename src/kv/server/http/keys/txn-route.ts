@@ -72,6 +72,7 @@ export const txnRoute = defineRoute({
     'lock_held',
     'log_protected',
     'read_only',
+    'quota_exceeded',
     'upgrade_required',
     'wrong_shard',
     'outcome_unknown',

@@ -67,6 +67,7 @@ const acquire = defineRoute({
     'lock_held',
     'log_protected',
     'read_only',
+    'quota_exceeded',
     'outcome_unknown',
   ],
   isLongPoll: true,

@@ -31,8 +31,9 @@ function copy(source: DataView, from: number, target: DataView, at: number, leng
 /**
  * Throws `RangeError` on invalid input, as the views do for any access out of bounds.
  * @param scratch receives the result if it is large enough
+ * @param maxBytes the result may end early once it has this size
  */
-export function decodeSnappy(packed: Buffer, scratch?: Buffer): Buffer {
+export function decodeSnappy(packed: Buffer, scratch?: Buffer, maxBytes = Number.POSITIVE_INFINITY): Buffer {
   const reader = new ByteReader(packed);
   const length = reader.varint('length');
   // An element expands to at most 64 bytes. Reject an impossible length before allocating it.
@@ -42,6 +43,7 @@ export function decodeSnappy(packed: Buffer, scratch?: Buffer): Buffer {
   const target = new DataView(out.buffer, out.byteOffset, length);
   let at = 0;
   for (let from = reader.offset, end = packed.length; from < end;) {
+    if (at >= maxBytes) return out.subarray(0, at);
     const tag = source.getUint8(from++);
     const kind = tag & 3;
     const extraBytes = kind === 0 ? Math.max(0, (tag >>> 2) - 59) : OFFSET_BYTES[kind]!;

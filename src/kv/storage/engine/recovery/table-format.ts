@@ -117,6 +117,24 @@ export function entriesIn(block: Buffer, handle: Handle): BlockEntry[] {
   return entries;
 }
 
+/** Returns the size of a block's content after decompression. Does not check the block. */
+export const contentBytesOf = (block: Buffer): number =>
+  block.at(-TRAILER_BYTES) === SNAPPY ? new ByteReader(block).varint('length') : block.length - TRAILER_BYTES;
+
+/** Returns the key of the entry that spans byte `at` of a data block's content. Does not check the block. */
+export function keyAt(block: Buffer, at: number): Buffer {
+  const stored = block.subarray(0, -TRAILER_BYTES);
+  const reader = new ByteReader(block.at(-TRAILER_BYTES) === SNAPPY ? decodeSnappy(stored, undefined, 2 * at) : stored);
+  for (;;) {
+    const shared = reader.varint('shared length');
+    const restBytes = reader.varint('key length');
+    const valueBytes = reader.varint('value length');
+    reader.raw(restBytes, 'key').copy(currentKey, shared);
+    if (reader.offset + valueBytes >= at) return Buffer.from(currentKey.subarray(0, shared + restBytes - KEY_TRAILER_BYTES));
+    reader.skip(valueBytes, 'value');
+  }
+}
+
 /** Returns the handles in an index or meta index block. */
 export const handlesIn = (block: Buffer, handle: Handle, tableBytes: number): Handle[] =>
   entriesIn(block, handle).map(({ value }) => readHandle(new ByteReader(value), tableBytes));

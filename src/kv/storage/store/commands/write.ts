@@ -1,8 +1,10 @@
 /**
  * The steps shared by all writes to a key: slot ownership, locks, idempotent replay, the precondition, the protection
- * of read-only prefixes, logs and held locks, and lazy expiry. Ownership is checked at apply time because a slot can freeze
+ * of read-only prefixes, logs and held locks, growth limits, and lazy expiry. Ownership is checked at apply time because a slot can freeze
  * between the proposal of a write and its commit.
  */
+import { exceededLimit } from '../../../api/data/growth-limits.ts';
+import { MeasuredKey } from './measured-key.ts';
 import { asBuffer } from '../../../../raft/byte-reader.ts';
 import { LEVEL_4, slotOfKey } from '../../../../shardctrl/index.ts';
 import { hasPrefix } from '../../../api/data/key-range.ts';
@@ -66,6 +68,8 @@ export interface WriteDefinition<Command extends Tagged>
   refuseReadOnly(state: StoreState, key: KeyAccess, command: Command, mirroredPrefix?: Buffer): WriteResult | null;
   /** Returns the refusal of a write that would damage a log, or null. A mirror's logs follow its source instead. */
   refuseLogChange(state: StoreState, key: KeyHandle, command: Command, mirroredPrefix?: Buffer): WriteResult | null;
+  /** Returns the bytes of keys and values that the write would add, or null if it would change nothing. */
+  growthOf(state: StoreState, key: KeyHandle, command: Command): number | null;
   /** Checks the condition and performs the write, without the other shared steps. See `applyWrite` for `sparesLock`. */
   applyTo(key: KeyAccess, command: Command, sparesLock: boolean): WriteResult;
 }
@@ -113,6 +117,18 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     return (spec.refuseLogChange ?? refuseLogKey)(handle, key, command);
   };
 
+  function growthOf(state: StoreState, key: KeyHandle, command: Command): number | null {
+    const measured = new MeasuredKey(key, command.key);
+    applyTo(measured, command, protectsLocks(state));
+    return measured.grownBytes;
+  }
+
+  function refuseGrowth(state: StoreState, key: KeyHandle, command: Command): WriteResult | null {
+    const grownBytes = command.limits === undefined ? null : growthOf(state, key, command);
+    const error = grownBytes === null ? null : exceededLimit([[command, grownBytes]]);
+    return error && { kind: 'refused', error };
+  }
+
   function execute(state: StoreState, slot: number, command: Command, rowKey: Buffer): WriteResult | Blocked {
     const key = new KeyHandle(state, slot, command.key, state.clockMs, undefined, rowKey);
     if (state.txns.bytes > 0 && spec.derivedKeys?.(key, command).some((each) => state.txns.blocksWrite(each)))
@@ -122,6 +138,7 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     const result =
       refuseReadOnly(state, key, command) ??
       refuseLogChange(state, key, command) ??
+      refuseGrowth(state, key, command) ??
       applyTo(key, command, protectsLocks(state));
     const hasExpired = key.removeIfExpired();
     if (log !== null && (hasExpired || result.kind === 'deleted')) stampCounter(key.open(log));
@@ -155,6 +172,7 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     decode: (bytes) => decodeWrite(spec, bytes),
     refuseReadOnly,
     refuseLogChange,
+    growthOf,
     applyTo,
     reads: rowsOfWrite,
     applyAt,

@@ -4,7 +4,7 @@ import type { GroupId } from '../../../../raft/index.ts';
 import type { LogPosition, SlotRanges } from '../../../../shardctrl/index.ts';
 import type { KvRecord, Tally, TxnRequest, WriteResult } from '../../../api/data/keys.ts';
 import type { ErrorCode } from '../../../api/errors.ts';
-import type { OperationPosition } from '../../../api/result.ts';
+import type { ApiError, OperationPosition } from '../../../api/result.ts';
 import type { Blocked } from './types.ts';
 
 /** A transaction, or the part of one that concerns one shard. Only the home's part has the idempotency key. */
@@ -76,7 +76,8 @@ interface Read extends Omit<KvRecord, 'value' | 'expiresMs'> {
   readonly expiresInMs: number | null;
 }
 
-export type StepResult = WriteResult | Read;
+/** A write with `limits` reports the bytes that it adds, if it changes anything. See `conclude`. */
+export type StepResult = (WriteResult | Read) & { readonly grownBytes?: number };
 
 /** What one shard has found in the ranges of its part. */
 export interface RangeVote {
@@ -125,6 +126,7 @@ export interface Invalid {
   readonly kind: 'txn_invalid';
   readonly code: ErrorCode;
   readonly detail: string;
+  readonly reason?: NonNullable<ApiError['reason']>;
   /** See `ApiError.operation`. */
   readonly operation?: OperationPosition;
 }

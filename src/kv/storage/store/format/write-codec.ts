@@ -2,9 +2,11 @@
  * The log encoding shared by all writes to a key. It uses fixed offsets and a single buffer because every write passes
  * through it on every replica.
  *
- *   body  := flags:u8 type:u8 key_length:u16 ttl_ms:f64 revision:f64 key [lease] [text] [idempotency_key] payload
+ *   body  := flags:u8 type:u8 key_length:u16 ttl_ms:f64 revision:f64 key [limits] [lease] [text] [idempotency_key] payload
  *   flags := bits 0-1: the condition (none, exists, absent, revision); bit 2: an idempotency key follows;
- *            bit 3: `ttl_ms` is the time of expiry; bit 4: the key keeps its expiry; bit 5: a lease follows
+ *            bit 3: `ttl_ms` is the time of expiry; bit 4: the key keeps its expiry; bit 5: a lease follows;
+ *            bit 6: limits follow; bit 7: one of them requires the write to free space. Both need feature level 6.
+ *   limits := count:u16 (prefix_bytes:u16 room_bytes:f64)*    -- `room_bytes` may be -1
  *   lease := length:u8 ascii
  *   text  := length:u16 utf8                  -- the content type, if `type` is 255 (see content-type.ts)
  *   idempotency_key := length:u8 ascii fingerprint:16
@@ -13,7 +15,8 @@
  */
 
 import { DecodeError, wholeNumber } from '../../../../raft/byte-reader.ts';
-import type { Condition, Expiry, Idempotency, KeyWrite } from '../../../api/data/keys.ts';
+import { mustFree } from '../../../api/data/growth-limits.ts';
+import type { Condition, Expiry, GrowthLimit, Idempotency, KeyWrite } from '../../../api/data/keys.ts';
 import { isStoredKeyLength } from '../../../api/data/reserved-keys.ts';
 import {
   contentTypeCode,
@@ -35,7 +38,9 @@ const HAS_IDEMPOTENCY_KEY = 4;
 const HAS_EXPIRY_TIME = 8;
 const KEEPS_EXPIRY = 16;
 const HAS_LEASE = 32;
-const FLAGS_END = 64;
+const HAS_LIMITS = 64;
+const MUST_FREE = 128;
+const LIMIT_BYTES = 10;
 
 const CONDITIONS = ['none', 'exists', 'absent', 'revision'] as const;
 const NONE: Condition = { kind: 'none' };
@@ -78,7 +83,7 @@ export function traitsOfWrite(
   if (bytes.length < at + KEY_AT) return traits;
   const flags = bytes[at + FLAGS_AT]!;
   return (
-    traits |
+    (flags & MUST_FREE ? 0 : traits) |
     (flags & HAS_IDEMPOTENCY_KEY ? Trait.HasIdempotencyKey : 0) |
     (takesTtl && bytes.readDoubleLE(at + TTL_AT) > 0 ? Trait.HasTtl : 0) |
     (takesTtl && flags & HAS_EXPIRY_TIME ? Trait.HasExpiryTime : 0)
@@ -87,14 +92,15 @@ export function traitsOfWrite(
 
 /** Encodes a write, leaving the command header unset. */
 export function encodeWrite<Command extends WriteFields>(codec: WriteCodec<Command>, command: Command): Buffer {
-  const { key, condition, idempotency, contentType = '', ttlMs = 0, expiresAtMs, keepsExpiry, lease } = command;
+  const { key, condition, idempotency, contentType = '', ttlMs = 0, expiresAtMs, keepsExpiry, lease, limits } = command;
   const type = codec.takesContentType ? contentTypeCode(contentType) : 0;
   const textLength = type === EXPLICIT_TYPE ? 2 + Buffer.byteLength(contentType) : 0;
   const payload = codec.payload?.(command) ?? EMPTY;
   checkWrite(command, textLength);
   const idempotencyLength = idempotency === null ? 0 : 1 + idempotency.key.length + FINGERPRINT_BYTES;
   const leaseLength = lease === undefined ? 0 : 1 + lease.length;
-  const bytes = Buffer.allocUnsafe(KEY_AT + key.length + leaseLength + textLength + idempotencyLength + payload.length);
+  const limitsLength = limits === undefined ? 0 : 2 + LIMIT_BYTES * limits.length;
+  const bytes = Buffer.allocUnsafe(KEY_AT + key.length + limitsLength + leaseLength + textLength + idempotencyLength + payload.length);
   bytes[FLAGS_AT] =
     CONDITIONS.indexOf(condition.kind) |
     (idempotency === null ? 0 : HAS_IDEMPOTENCY_KEY) |
@@ -107,6 +113,7 @@ export function encodeWrite<Command extends WriteFields>(codec: WriteCodec<Comma
   bytes.writeDoubleLE(condition.kind === 'revision' ? condition.revision : 0, REVISION_AT);
   bytes.set(key, KEY_AT);
   let at = KEY_AT + key.length;
+  if (limits !== undefined) at = writeLimits(bytes, at, limits);
   if (lease !== undefined) {
     bytes.write(lease, bytes.writeUInt8(lease.length, at), 'latin1');
     at += leaseLength;
@@ -126,6 +133,22 @@ export function encodeWrite<Command extends WriteFields>(codec: WriteCodec<Comma
   return bytes;
 }
 
+function writeLimits(bytes: Buffer, from: number, limits: readonly GrowthLimit[]): number {
+  bytes[FLAGS_AT]! |= HAS_LIMITS | (mustFree(limits) ? MUST_FREE : 0);
+  let at = bytes.writeUInt16LE(limits.length, from);
+  for (const { prefixBytes, roomBytes } of limits) at = bytes.writeDoubleLE(roomBytes, bytes.writeUInt16LE(prefixBytes, at));
+  return at;
+}
+
+function decodeLimits(bytes: Buffer, from: number): GrowthLimit[] {
+  if (from + 2 > bytes.length || from + 2 + LIMIT_BYTES * bytes.readUInt16LE(from) > bytes.length)
+    throw new DecodeError('is truncated in its limits');
+  return Array.from({ length: bytes.readUInt16LE(from) }, (_, i) => {
+    const at = from + 2 + LIMIT_BYTES * i;
+    return { prefixBytes: bytes.readUInt16LE(at), roomBytes: wholeNumber(bytes.readDoubleLE(at + 2) + 1, 'room') - 1 };
+  });
+}
+
 function checkWrite(command: KeyWrite, textLength: number): void {
   const { key, idempotency } = command;
   if (!isStoredKeyLength(key.length)) throw new Error(`invariant: a key of ${key.length} bytes`);
@@ -140,15 +163,17 @@ function checkWrite(command: KeyWrite, textLength: number): void {
 export function decodeWrite<Command>(codec: WriteCodec<Command>, bytes: Buffer): Command {
   if (bytes.length < KEY_AT) throw new DecodeError('is truncated in its header');
   const flags = bytes[FLAGS_AT]!;
-  if (flags >= FLAGS_END) throw new DecodeError(`has unknown flags ${flags}`);
+  if ((flags & (HAS_LIMITS | MUST_FREE)) === MUST_FREE) throw new DecodeError(`has unknown flags ${flags}`);
   const keyLength = bytes.readUInt16LE(KEY_LENGTH_AT);
   checkKeyLength(keyLength);
   const keyEnd = KEY_AT + keyLength;
   if (keyEnd > bytes.length) throw new DecodeError('is truncated in its key');
   const condition = decodeCondition(flags & 3, bytes);
-  const leaseEnd = (flags & HAS_LEASE) === 0 ? keyEnd : keyEnd + 1 + (bytes[keyEnd] ?? 0);
+  const limits = (flags & HAS_LIMITS) === 0 ? undefined : decodeLimits(bytes, keyEnd);
+  const leaseAt = limits === undefined ? keyEnd : keyEnd + 2 + LIMIT_BYTES * limits.length;
+  const leaseEnd = (flags & HAS_LEASE) === 0 ? leaseAt : leaseAt + 1 + (bytes[leaseAt] ?? 0);
   if (leaseEnd > bytes.length) throw new DecodeError('is truncated in its lease');
-  const lease = leaseEnd === keyEnd ? undefined : bytes.toString('latin1', keyEnd + 1, leaseEnd);
+  const lease = leaseEnd === leaseAt ? undefined : bytes.toString('latin1', leaseAt + 1, leaseEnd);
   const typeEnd = codec.takesContentType && bytes[TYPE_AT] === EXPLICIT_TYPE ? textEnd(bytes, leaseEnd) : leaseEnd;
   const idempotency = (flags & HAS_IDEMPOTENCY_KEY) === 0 ? null : decodeIdempotencyKey(bytes, typeEnd);
   const end = idempotency === null ? typeEnd : typeEnd + 1 + idempotency.key.length + FINGERPRINT_BYTES;
@@ -157,7 +182,8 @@ export function decodeWrite<Command>(codec: WriteCodec<Command>, bytes: Buffer):
   const contentType = codec.takesContentType ? decodeType(bytes, leaseEnd, typeEnd) : '';
   const ttlMs = codec.takesTtl ? wholeNumber(bytes.readDoubleLE(TTL_AT), 'ttl') : 0;
   const key = bytes.subarray(KEY_AT, keyEnd);
-  const command = codec.build(key, condition, idempotency, payload, ttlMs, contentType, lease);
+  const built = codec.build(key, condition, idempotency, payload, ttlMs, contentType, lease);
+  const command = limits === undefined ? built : { ...built, limits };
   return (flags & (HAS_EXPIRY_TIME | KEEPS_EXPIRY)) === 0 ? command : { ...command, ...decodeExpiry(flags, ttlMs) };
 }
 

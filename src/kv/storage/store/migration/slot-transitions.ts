@@ -88,6 +88,7 @@ function stepRun(state: StoreState, slot: number, end: number, step: SlotStep): 
 export function disownSlots(state: StoreState, slots: SlotRanges, move: MoveId, outcome: MoveOutcome): void {
   if (state.slots.rangeTotals(slots).idempotencyRecords > 0) state.dropPackedRecords(slots);
   const { filled, bytes } = state.slots.clearTotals(slots);
+  state.quotaCounts.dropSlots(slots);
   if (filled.length > 0) state.unowned.markSlots(filled, bytes);
   stepSlots(state, slots, { state: SlotState.None, outcome, move: 0, highestMove: move });
 }

@@ -121,6 +121,7 @@ export function putRecord(
   }
   hashRecord(key, row);
   slots.add(slot, key.length + row.length, true);
+  state.quotaCounts.changed(slot, key, old, row);
 }
 
 export function removeRecord(state: StoreState, slot: number, key: Uint8Array, rowKey: Buffer, old: Buffer): void {
@@ -132,6 +133,7 @@ export function removeRecord(state: StoreState, slot: number, key: Uint8Array, r
   if (expiresMs !== 0) rows.delete(keyExpiryKey(expiresMs, key));
   hashRecord(key, old);
   slots.subtract(slot, key.length + old.length, true);
+  state.quotaCounts.changed(slot, key, old, undefined);
 }
 
 /** An idempotency record's id, with the key of its row. */

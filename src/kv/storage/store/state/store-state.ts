@@ -28,6 +28,7 @@ import { History } from './history.ts';
 import { IdempotencyFilter } from './idempotency-filter.ts';
 import { ImportHighWaterMarks } from './import-high-water-marks.ts';
 import { Packs } from './packs.ts';
+import { QuotaCounts } from './quota-counts.ts';
 import { ReadOnlyTable } from './read-only-table.ts';
 import { Receipts } from './receipts.ts';
 import { RecentChanges } from './recent-changes.ts';
@@ -79,6 +80,8 @@ export class StoreState {
   /** Not replicated. */
   readonly idempotencyFilter: IdempotencyFilter;
   readonly idempotencyChecks: IdempotencyChecks;
+  /** Not replicated. */
+  readonly quotaCounts: QuotaCounts;
   /** The highest revision of a change to any key. */
   revision = 0;
   /** The highest timestamp applied, in Unix time. */
@@ -108,6 +111,7 @@ export class StoreState {
     this.idempotencyFilter = new IdempotencyFilter(freeFilterBytes);
     this.engine = engine;
     this.slots = new SlotTable(journal);
+    this.quotaCounts = new QuotaCounts(this.slots);
     this.rows = rows;
     this.history = new History(rows);
     this.unowned = new UnownedRows(rows);

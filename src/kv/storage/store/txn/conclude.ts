@@ -9,7 +9,8 @@ import {
   subtractSlots,
 } from '../../../../shardctrl/index.ts';
 import { notANumberAt } from '../../../api/data/counter.ts';
-import type { RangeCompare, TxnRequest } from '../../../api/data/keys.ts';
+import { exceededLimit } from '../../../api/data/growth-limits.ts';
+import type { RangeCompare, TxnOp, TxnRequest } from '../../../api/data/keys.ts';
 import { isRefusal } from '../../../api/data/op-traits.ts';
 import { rangeHolds } from '../../../api/data/range-tally.ts';
 import { MAX_TXN_RESULT_BYTES, txnRecordedBytesMax } from '../../../api/limits/cluster-limits.ts';
@@ -95,11 +96,15 @@ export function conclude(
   const gets = txn[branch].reduce((count, { kind }) => count + Number(kind === 'get'), 0);
   const maxBytes = txn.idempotency === null ? MAX_TXN_RESULT_BYTES : txnRecordedBytesMax(gets);
   let bytes = 0;
+  let isLimited = false;
   for (const { part, vote } of parts) {
     const steps = vote[branch];
     if (steps === null) return tooLarge(branch, maxBytes);
     if (steps.length !== part[branch].length) throw new Error('invariant: a vote does not match its part');
-    for (const step of steps) bytes += limitedBytes(step, level);
+    for (const step of steps) {
+      bytes += limitedBytes(step, level);
+      isLimited ||= step.grownBytes !== undefined;
+    }
   }
   const isRefused = parts.some(({ vote }) => vote[branch]!.some(isRefusal));
   const next = parts.map(() => 0);
@@ -108,8 +113,18 @@ export function conclude(
     return located(parts[at]!.vote[branch]![next[at]!++]!, revision, shardName(parts[at]!.shard));
   });
   if (isRefused) return refusalIn(results, branch);
+  const excess = isLimited ? exceededLimit(growthIn(parts, branch)) : null;
+  if (excess !== null) return { ...excess, ...invalid(excess.code, excess.detail) };
   return bytes > maxBytes ? tooLarge(branch, maxBytes) : { kind: 'committed', succeeded, results, positions };
 }
+
+/** Returns the writes that have limits, on all shards. A deletion on one shard thus makes room for a put on another. */
+const growthIn = (parts: readonly EvaluatedPart[], branch: BranchName): [TxnOp, number][] =>
+  parts.flatMap(({ part, vote }) =>
+    vote[branch]!.flatMap(({ grownBytes }, i): [TxnOp, number][] =>
+      grownBytes === undefined ? [] : [[part[branch][i]!, grownBytes]],
+    ),
+  );
 
 /** Returns the error of a branch that has an invalid write. A `refused` result takes precedence over others. */
 function refusalIn(results: readonly StepResult[], branch: BranchName): Invalid {
@@ -133,6 +148,10 @@ export function positionsOf(
 function located(step: StepResult, revision: number, shard: string): Committed['results'][number] {
   // By far the most frequent result, and a spread takes many times as long.
   if (step.kind === 'stored') return { kind: 'stored', created: step.created, revision, version: step.version, shard };
+  if (step.grownBytes !== undefined) {
+    const { grownBytes: _, ...result } = step;
+    return located(result, revision, shard);
+  }
   const isWritten = step.kind !== 'found' && step.kind !== 'precondition_failed' && 'revision' in step;
   return isWritten ? { ...step, revision, shard } : { ...step, shard };
 }

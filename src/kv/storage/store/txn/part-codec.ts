@@ -10,6 +10,7 @@
  *   members := shift list(0 | 1 part)
  */
 
+import { mustFree } from '../../../api/data/growth-limits.ts';
 import { ByteReader, DecodeError } from '../../../../raft/byte-reader.ts';
 import type { Compare, TxnOp } from '../../../api/data/keys.ts';
 import { ByteWriter } from '../../../api/format/byte-writer.ts';
@@ -106,7 +107,7 @@ export function traitsOf({ success, failure, idempotency, limitsStoredBytes, mir
 
 const addTraits = (traits: number, op: TxnOp): number =>
   traits |
-  (op.kind !== 'get' && WRITES[op.kind].addsData ? Trait.AddsData : 0) |
+  (op.kind !== 'get' && WRITES[op.kind].addsData && !mustFree(op.limits) ? Trait.AddsData : 0) |
   ('ttlMs' in op && op.ttlMs > 0 ? Trait.HasTtl : 0) |
   ('expiresAtMs' in op ? Trait.HasTtl | Trait.HasExpiryTime : 0);
 
