@@ -199,6 +199,13 @@ groups:
         annotations:
           summary: "{{ $labels.node }} has too little disk space for new data."
           runbook_url: docs/runbooks/alerts.md#quoratediskfull
+      - alert: QuorateQuotaLow
+        expr: max by (job, namespace, prefix) (quorate_quota_used_bytes / quorate_quota_limit_bytes) >= 0.8
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The prefix '{{ $labels.prefix }}' uses {{ $value | humanizePercentage }} of its quota."
+          runbook_url: docs/runbooks/alerts.md#quoratequotalow
       - alert: QuorateReplicaAwaitsSpace
         expr: sum without (worker) (quorate_replicas_awaiting_space) > 0
         for: 1m

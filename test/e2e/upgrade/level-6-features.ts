@@ -48,6 +48,9 @@ export async function expectLevel6Off(cluster: LocalCluster, { upgraded }: Mixed
   expect((await log.read().next()).value).toMatchObject({ cursor: '1-0', appendedAt: null });
   await expect(countInSnapshot(connectTo(cluster, upgraded))).rejects.toMatchObject({ code: 'upgrade_required' });
   await expect(grantAppend(connectTo(cluster, upgraded))).rejects.toMatchObject({ code: 'upgrade_required' });
+  const { admin } = connectTo(cluster, upgraded);
+  await expect(admin.setQuota('limited/', 100)).rejects.toMatchObject({ code: 'upgrade_required' });
+  await expect(admin.usage()).rejects.toMatchObject({ code: 'upgrade_required' });
 }
 
 /** Call this after finalizing. */
@@ -69,4 +72,8 @@ export async function useLevel6Features(cluster: LocalCluster): Promise<void> {
   await expect(client.put('mirrored/k', 'v')).rejects.toMatchObject({ code: 'read_only' });
   await setReadOnly(client, false);
   await client.delete('mirrored/k');
+  await client.admin.setQuota('limited/', 100);
+  await expect(client.put('limited/k', Buffer.alloc(200))).rejects.toMatchObject({ code: 'quota_exceeded' });
+  await client.admin.removeQuota('limited/');
+  expect((await client.admin.usage({ prefix: '{level 6}/' })).keys).toBeGreaterThan(0);
 }

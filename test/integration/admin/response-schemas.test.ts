@@ -49,7 +49,11 @@ it('returns responses that match the schemas, without undeclared fields', async 
   await call(admin.compaction, {});
   await call(admin.cancelCompaction, {});
   await call(admin.settings, {});
+  await call(admin.setQuota, { prefix: 'key-', limit_bytes: 1_000 });
+  await call(admin.quotas, {});
   await call(admin.exportSettings, {});
+  await call(admin.removeQuota, { prefix: 'key-' });
+  await call(admin.usage, { prefix: '', prefix_encoding: 'utf8', delimiter: '-', depth: 1, limit: 10, exact: false });
   await call(admin.setReadOnly, { prefix: btoa('mirrored/'), read_only: true, if_epoch: 0 });
   await call(admin.readOnlyPrefixes, {});
   await call(admin.stats, { window_s: 10 });

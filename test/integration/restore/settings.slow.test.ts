@@ -21,6 +21,7 @@ const CHOSEN: Required<ClusterSettings> = {
 async function choose({ admin }: QuorateClient): Promise<void> {
   await admin.changeSettings({ rebuildAfter: '10m', autoReplace: true, autoSplitBytes: 2 ** 33, verifyEvery: null });
   await admin.changeSettings({ auditWrites: ['billing/'] });
+  await admin.setQuota('tenant/', 5_000);
   await admin.request('PUT /v1/admin/balance', CHOSEN.balance);
 }
 
@@ -49,6 +50,9 @@ it('restores every setting as of the point, also if it changed after the base', 
   await destination.cluster.settle(restoreCluster(backup, { ...destination.options(), settings }));
   expect(destination.cluster.controller().settings()).toEqual(CHOSEN);
   expect(destination.cluster.controller().map()!.auditedPrefixes).toEqual(['billing/']);
+  expect(await destination.cluster.settle(destination.client.admin.quotas())).toMatchObject([
+    { prefix: 'tenant/', limit_bytes: 5_000 },
+  ]);
 });
 
 it("does not turn the new cluster's repair off, unless an operator had turned it off", async () => {

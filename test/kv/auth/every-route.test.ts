@@ -125,6 +125,7 @@ it('declares no more than intended for callers without the admin role', () => {
     '/openapi.json',
     '/v1/read-only-prefixes',
     '/v1/read-only-prefixes',
+    '/v1/usage',
   ]);
   expect(open('monitor').filter((path) => /roles|tokens|access|pages/.test(path))).toEqual([]);
   const others = endpoints.filter(({ path }) => !Object.values(backupRoutes).some((route) => route.path === path));

@@ -1,4 +1,5 @@
 /** The console's handling of keys and values: escaping, folder listings, formats and grants. */
+import { type PageOptions, QuorateError } from '../../../src/kv/client/index.ts';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { ListedKey, ListOptions } from '../../../src/kv/client/index.ts';
@@ -79,14 +80,22 @@ describe('values', () => {
 describe('a folder listing', () => {
   const numbered = (prefix: string, count: number) => Array.from({ length: count }, (_, i) => `${prefix}${1000 + i}`);
 
-  async function browse(keys: string[], prefix: string, reverse = false) {
+  async function browse(keys: string[], prefix: string, reverse = false, { maxPage = 1_000, hasFolders = true } = {}) {
     const result = { paths: [] as string[], pages: 0, requests: 0 };
-    async function listPage({ start = '', end = '~', pageSize = 0 }: ListOptions = {}) {
+    async function listPage({ start = '', end = '~', pageSize = 0, delimiter, cursor }: ListOptions & PageOptions = {}) {
+      if (delimiter && !hasFolders) throw new QuorateError({ code: 'upgrade_required', status: 409, detail: 'level 5' });
       result.requests++;
       const rest = keys.filter((key) => key.startsWith(prefix) && key >= String(start) && key < String(end)).sort();
       if (reverse) rest.reverse();
-      const items = rest.slice(0, pageSize).map((key) => ({ key: Buffer.from(key) }) as ListedKey);
-      return { items, cursor: rest.length > pageSize ? 'more' : null };
+      const folderOf = (key: string) => (delimiter ? key.slice(0, key.indexOf('/', prefix.length) + 1) : '');
+      const all = [...new Set(rest.map((key) => folderOf(key) || key))];
+      const [from, to] = [Number(cursor ?? 0), Number(cursor ?? 0) + Math.min(pageSize, maxPage)];
+      const page = all.slice(from, to);
+      return {
+        items: page.filter((name) => !folderOf(name)).map((key) => ({ key: Buffer.from(key) }) as ListedKey),
+        prefixes: page.filter(folderOf).map((name) => Buffer.from(name)),
+        cursor: to < all.length ? String(to) : null,
+      };
     }
     for (let start: Buffer | null | undefined; start !== null; result.pages++) {
       const { entries, next } = await listFolder({ listPage }, { prefix: Buffer.from(prefix), start, reverse });
@@ -98,7 +107,7 @@ describe('a folder listing', () => {
 
   it('skips the contents of a large folder', async () => {
     const keys = ['a/', 'a/b', ...numbered('a/b/', 5_000), 'a/b0', 'z'];
-    expect(await browse(keys, 'a/')).toEqual({ paths: ['a/', 'a/b', 'a/b/', 'a/b0'], pages: 1, requests: 2 });
+    expect(await browse(keys, 'a/')).toEqual({ paths: ['a/', 'a/b', 'a/b/', 'a/b0'], pages: 1, requests: 1 });
   });
 
   it('has the same entries in descending order', async () => {
@@ -111,17 +120,20 @@ describe('a folder listing', () => {
     expect(await browse(numbered('k', 250), '')).toMatchObject({ paths: numbered('k', 250), pages: 3 });
   });
 
-  it.each([99, 100, 101])(
-    'bounds the requests of a page and lists each entry once, with folders of %i',
-    async (size) => {
-      const names = numbered('f', 20);
-      const keys = names.flatMap((name) => [...numbered(`${name}/`, size), `${name}x`]);
-      expect(await browse(keys, '')).toMatchObject({
-        paths: names.flatMap((name) => [`${name}/`, `${name}x`]),
-        pages: 2,
-      });
-    },
-  );
+  it('bounds the requests of a page and lists each entry once, if the pages of the node are short', async () => {
+    const names = numbered('f', 20);
+    const keys = names.flatMap((name) => [...numbered(`${name}/`, 100), `${name}x`]);
+    expect(await browse(keys, '', false, { maxPage: 7 })).toMatchObject({
+      paths: names.flatMap((name) => [`${name}/`, `${name}x`]),
+      pages: 2,
+    });
+  });
+
+  it.each([false, true])('is a flat list before the upgrade is finalized (reverse: %s)', async (reverse) => {
+    const keys = numbered('a/f', 110).flatMap((name) => [`${name}/`, `${name}/k`]);
+    const { paths } = await browse(keys, 'a/', reverse, { hasFolders: false });
+    expect(paths).toEqual(reverse ? keys.toReversed() : keys);
+  });
 });
 
 describe('grants', () => {

@@ -57,7 +57,6 @@ const settings = component('Settings', {
     .describe(
       'Prefixes of up to 1,024 bytes whose writes get an audit record; "" is all keys. Absent below feature level 5',
     ),
-  quotas: boundedArray(quotaLimit).optional().describe('All quotas; a change replaces them. Absent below feature level 6'),
 });
 
 /** Any JSON value. */
@@ -69,7 +68,7 @@ const settingName = z.string().regex(/^[a-z][a-z0-9_.]{0,63}$/);
 export const settingsSnapshot = component('SettingsSnapshot', {
   values: z
     .record(settingName, z.unknown() as z.ZodType<SettingValue>)
-    .describe('The fields of /v1/admin/settings, and the settings of /v1/admin/balance with the prefix `balance.`'),
+    .describe('The fields of /v1/admin/settings, `quotas`, and the settings of /v1/admin/balance with the prefix `balance.`'),
   unset: boundedArray(settingName).describe(
     'The settings that have their built-in default and are not known to be chosen',
   ),
@@ -109,11 +108,12 @@ export const settingsRoutes = {
       .strictObject({
         ...settings.shape,
         audit_writes: auditedPrefixes.nullable().describe('Replaces the list; null empties it'),
+        quotas: boundedArray(quotaLimit).describe('Replaces all quotas, as a restore does; see /v1/admin/quotas'),
       })
       .partial()
       .refine(
         (body) => Object.keys(body).length > 0,
-        'rebuild_after, auto_replace, auto_split_bytes, verify_every, audit_writes, quotas: set at least one',
+        'quotas, rebuild_after, auto_replace, auto_split_bytes, verify_every, audit_writes: set at least one',
       )
       .meta({ minProperties: 1 }),
     response: settings,

@@ -28,7 +28,7 @@ export function KeysPage({ params }: { params: Params }) {
       <div class="key-browser">
         <section class="card" aria-label="Key list">
           <PrefixSearch page="keys" label="Prefix" prefix={prefix} />
-          <Breadcrumbs prefix={prefix} />
+          <Breadcrumbs page="keys" prefix={prefix} />
           <ListControls key={prefix} params={{ prefix, order, key }} writes={writes} />
           <KeyList key={href('keys', { prefix, from, order })} params={{ prefix, from, order, key }} />
         </section>
@@ -84,13 +84,13 @@ export function PrefixSearch({ page, label, prefix }: { page: PageName; label: s
   );
 }
 
-function Breadcrumbs({ prefix }: { prefix: string }) {
+export function Breadcrumbs({ page, prefix }: { page: PageName; prefix: string }) {
   const parts = prefix.match(/[^/]*\/|[^/]+/g) ?? [];
   return (
     <nav class="breadcrumbs" aria-label="Folders">
-      <a href={href('keys')}>All keys</a>
+      <a href={href(page)}>All keys</a>
       {parts.map((part, i) => (
-        <a key={i} href={href('keys', { prefix: parts.slice(0, i + 1).join('') })}>
+        <a key={i} href={href(page, { prefix: parts.slice(0, i + 1).join('') })}>
           <Icon name="next" />
           {keyText(parseKey(part))}
         </a>

@@ -6,6 +6,7 @@ import { AccessPage } from '../access/access-page.tsx';
 import { NodesPage } from '../cluster/nodes-page.tsx';
 import { ShardsPage } from '../cluster/shards-page.tsx';
 import { KeysPage } from '../keys/keys-page.tsx';
+import { SizesPage } from '../keys/sizes-page.tsx';
 import type { PageName, Params } from '../lib/route.ts';
 import type { Session } from '../lib/session.ts';
 import { LocksPage } from '../locks/locks-page.tsx';
@@ -24,6 +25,7 @@ interface PageDefinition {
 export const PAGES: readonly PageDefinition[] = [
   { name: 'overview', label: 'Overview', reads: 'cluster', View: OverviewPage },
   { name: 'keys', label: 'Keys', reads: 'keys', View: KeysPage },
+  { name: 'sizes', label: 'Sizes', reads: 'keys', View: SizesPage },
   { name: 'locks', label: 'Locks', reads: 'keys', View: LocksPage },
   { name: 'nodes', label: 'Nodes', reads: 'cluster', View: NodesPage },
   { name: 'shards', label: 'Shards', reads: 'cluster', View: ShardsPage },

@@ -10,6 +10,7 @@ const PATHS = {
   load: 'M2 12h4l3-8 6 16 3-8h4',
   events: `${CIRCLE}M12 7v5l3 2`,
   keys: 'M3 16a5 5 0 1 0 10 0a5 5 0 1 0-10 0M12 12l8-8M17 7l3 3',
+  sizes: `${CIRCLE}M12 3v9l7 6`,
   locks: PADLOCK,
   access: 'M12 3l8 3v6c0 4-3 7.5-8 9-5-1.5-8-5-8-9V6zM9 12l2 2 4-4',
   good: `${CIRCLE}M8 12l3 3 5-6`,

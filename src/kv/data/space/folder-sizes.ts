@@ -73,6 +73,7 @@ class Measurement {
   readonly #options: SnapshotOptions;
   readonly #query: Query;
   readonly #deadline: Deadline;
+  readonly #timeoutMs: number;
   readonly #total: FolderSize = { name: '', keys: 0, bytes: 0 };
   readonly #folders = new Map<string, FolderSize>();
   #isExact = true;
@@ -83,6 +84,7 @@ class Measurement {
     this.#options = options;
     this.#query = query;
     this.#deadline = deadline;
+    this.#timeoutMs = Math.round(deadline.remainingMs);
   }
 
   async run(): Promise<Result<Sizes>> {
@@ -140,7 +142,7 @@ class Measurement {
   }
 
   #timedOut(): Result<never> {
-    const error = unavailableError(this.#options, this.#failedShards, this.#deadline.timeoutMs);
+    const error = unavailableError(this.#options, this.#failedShards, this.#timeoutMs);
     if (error !== null && (error.code === 'no_leader' || !this.#query.exact)) return { ok: false, error };
     return fail('unavailable', 'the keys could not all be read in time: use a longer timeout or prefix, or an estimate');
   }

@@ -75,9 +75,11 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
 }
 
 function snapshotOf(settings: ClusterSettings, map: ShardMap): SettingsSnapshot {
-  const values = settingValues(settingsView(settings, map), settings.balance);
-  const defaultView = settingsView(SETTINGS_DEFAULT, { ...map, auditedPrefixes: [], quotas: [] });
-  const defaults = settingValues(defaultView, SETTINGS_DEFAULT.balance);
+  const quotas = (map.quotas ?? NO_QUOTAS).map(({ prefix, limitBytes }) => ({ prefix, limit_bytes: limitBytes }));
+  const view = { ...settingsView(settings, map), ...(activeLevel(map) >= LEVEL_6 && { quotas }) };
+  const values = settingValues(view, settings.balance);
+  const defaultView = settingsView(SETTINGS_DEFAULT, { ...map, auditedPrefixes: [] });
+  const defaults = settingValues({ ...defaultView, quotas: [] }, SETTINGS_DEFAULT.balance);
   // The controller records this for no other setting.
   const isChosen = (name: string): boolean => name === 'rebuild_after' && settings.rebuildAfterSource === 'operator';
   const unset = Object.keys(values).filter(
@@ -95,8 +97,5 @@ function settingsView(settings: ClusterSettings, map: ShardMap): SettingsView {
     auto_split_bytes: autoSplitBytes,
     verify_every: everyMs === null ? null : formatInterval(everyMs),
     ...(activeLevel(map) >= LEVEL_5 && { audit_writes: [...(map.auditedPrefixes ?? [])] }),
-    ...(activeLevel(map) >= LEVEL_6 && {
-      quotas: (map.quotas ?? NO_QUOTAS).map(({ prefix, limitBytes }) => ({ prefix, limit_bytes: limitBytes })),
-    }),
   };
 }

@@ -232,7 +232,7 @@ export class FullDiskEngine implements StateEngine {
   }
 
   sizeMarks(range: Pick<EngineRange, 'gte' | 'lt'>): Promise<SizeMark[]> {
-    return this.#unlessFull((level) => level.sizeMarks(range), []);
+    return this.#use((base) => base.sizeMarks(range, this.#buffer === null));
   }
 
   checkFiles(afterRead: (work: Work) => Promise<boolean>): Promise<void> {

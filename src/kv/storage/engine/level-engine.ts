@@ -243,13 +243,14 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
     return liveTables(this.#db).map(({ name, sizeBytes }) => ({ path: join(this.#directory, name), sizeBytes }));
   }
 
-  async sizeMarks(range: Pick<EngineRange, 'gte' | 'lt'>): Promise<SizeMark[]> {
+  async sizeMarks(range: Pick<EngineRange, 'gte' | 'lt'>, mayFlush = true): Promise<SizeMark[]> {
     // Only tables have marks. A range that is small in them has at most a memtable more, so the caller can read all of it.
     const isLarge = (await this.#db.approximateSize(range.gte, range.lt)) > MIN_MARKED_BYTES;
     if (!isLarge) return [];
     const unflushedBytes = await bytesOfFiles(this.#directory, await this.#logs());
-    if (unflushedBytes > MIN_MARKED_BYTES && (await this.canFlush()))
-      await Promise.race([this.flush(), sleep(MAX_FLUSH_WAIT_MS)]);
+    // If the flush fails, the next write reports it.
+    if (mayFlush && unflushedBytes > MIN_MARKED_BYTES && (await this.canFlush()))
+      await Promise.race([this.flush().catch(() => undefined), sleep(MAX_FLUSH_WAIT_MS)]);
     return sizeMarks(this.#directory, this.#closing === null ? liveTables(this.#db) : [], range);
   }
 

@@ -2,11 +2,12 @@
  * Reads a closed LevelDB database without writing anything. LevelDB cannot do that: opening a database creates a table,
  * a log and a MANIFEST. This reader blocks the event loop and is much slower, so it serves only while the disk is full.
  */
+import { sizeMarks } from './size-marks.ts';
 import { closeSync, openSync, readSync } from 'node:fs';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ByteReader } from '../../../raft/byte-reader.ts';
-import type { EngineOp, EngineRange, EngineRow } from '../../../raft/index.ts';
+import type { SizeMark, EngineOp, EngineRange, EngineRow } from '../../../raft/index.ts';
 import { firstAtLeast, type Row, takeRange } from '../../../raft/sorted-rows.ts';
 import { EngineCorruptError } from './errors.ts';
 import type { LiveTable } from './level-binding.ts';
@@ -111,6 +112,10 @@ export class LevelReader {
 
   async range(range: EngineRange): Promise<EngineRow[]> {
     return this.#range(range);
+  }
+
+  sizeMarks(range: Pick<EngineRange, 'gte' | 'lt'>): Promise<SizeMark[]> {
+    return sizeMarks(this.#directory, this.#tables, range);
   }
 
   #range(range: EngineRange): EngineRow[] {

@@ -349,6 +349,7 @@ describe('service errors', () => {
     expect(statuses).toEqual({
       key_not_found: 404,
       snapshot_expired: 410,
+      quota_exceeded: 507,
       log_protected: 409,
       log_rewound: 409,
       read_only: 409,
