@@ -11,7 +11,18 @@ import { HAS_CHROMIUM } from './support/browser.ts';
 import { client, cluster, expectAccessible, tab, useConsole, visit } from './support/console-fixture.ts';
 import { startCluster } from './support/embedded.ts';
 
-const PAGES = ['Overview', 'Keys', 'Sizes', 'Locks', 'Nodes', 'Shards', 'Resharding', 'Hot spots', 'Events', 'Roles and tokens'];
+const PAGES = [
+  'Overview',
+  'Keys',
+  'Sizes',
+  'Locks',
+  'Nodes',
+  'Shards',
+  'Resharding',
+  'Hot spots',
+  'Events',
+  'Roles and tokens',
+];
 
 describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
   useConsole();
@@ -182,7 +193,9 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
   it('offers a monitor token no keys and no actions', async () => {
     await visit('keys', (await client.admin.createToken({ name: 'monitor', roles: ['monitor'] })).token);
     await tab.sees('may not read the keys');
-    expect(await navigation()).toEqual(PAGES.filter((name) => !['Keys', 'Sizes', 'Locks', 'Roles and tokens'].includes(name)));
+    expect(await navigation()).toEqual(
+      PAGES.filter((name) => !['Keys', 'Sizes', 'Locks', 'Roles and tokens'].includes(name)),
+    );
     await tab.page.goto('/ui/#/access');
     await tab.sees('it needs the admin role');
     for (const [page, text] of Object.entries({

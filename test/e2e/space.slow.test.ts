@@ -20,7 +20,9 @@ it('shows the largest prefixes, and keeps a quota across a restart', async () =>
   const client = cluster.connect();
   await client.put('hog/a/1', Buffer.alloc(2_041));
   await client.put('app/1', 'v');
-  expect(await outputOf(cluster, ['du', '--depth', '2'])).toMatch(/^PREFIX.*\nhog\/ +1 +2.*\nhog\/a\/ .*\napp\/ .*\ntotal: 2 keys/);
+  expect(await outputOf(cluster, ['du', '--depth', '2'])).toMatch(
+    /^PREFIX.*\nhog\/ +1 +2.*\nhog\/a\/ .*\napp\/ .*\ntotal: 2 keys/,
+  );
   expect(JSON.parse(await outputOf(cluster, ['du', 'hog/', '--exact', '-o', 'json']))).toMatchObject({ bytes: 2_048 });
   expect(await outputOf(cluster, ['quota', 'set', 'hog/', '2KiB'])).toMatch(/hog\/ .* 100\.0 %/);
   await cluster.kill(cluster.nodes[0]!);

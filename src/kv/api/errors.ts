@@ -57,4 +57,7 @@ export const isProtectedKey = ({ code }: { readonly code: ErrorCode }): boolean 
 
 /** True if the error of a transaction may be due to only some of its writes, so that the others would pass without them. */
 export const isOfSomeWrites = (error: { readonly code: ErrorCode; readonly reason?: string }): boolean =>
-  isProtectedKey(error) || error.code === 'read_only' || error.code === 'quota_exceeded' || error.reason === 'disk_full';
+  isProtectedKey(error) ||
+  error.code === 'read_only' ||
+  error.code === 'quota_exceeded' ||
+  error.reason === 'disk_full';

@@ -136,7 +136,8 @@ export class KeyServices {
       audit,
       kv: {
         execute: route,
-        transact: (request, context) => transact(this.router, limitTransaction(this.quotaUsage, request), context, clusterClock.nowMs()),
+        transact: (request, context) =>
+          transact(this.router, limitTransaction(this.quotaUsage, request), context, clusterClock.nowMs()),
       },
       watch: (request, context) => watches.watch(request, context),
       shardOf,

@@ -30,7 +30,8 @@ it('rejects puts but serves deletes, reads and elections if most disks are nearl
   const { health, full_shards } = unwrap(await cluster.settle(cluster.node('n3').admin.cluster({}, 1_000)));
   expect(full_shards).toEqual(['s1']);
   expect(health).toBe(
-    "s1 rejects writes that add data: delete keys or add disk space; 'quorate du' shows the largest prefixes" + '; n1 is short of disk space; n2 is short of disk space',
+    "s1 rejects writes that add data: delete keys or add disk space; 'quorate du' shows the largest prefixes" +
+      '; n1 is short of disk space; n2 is short of disk space',
   );
   expect((await cluster.execute('n1', remove('a'))).kind).toBe('deleted');
   const leader = cluster.leaderOf(1)!;

@@ -93,7 +93,9 @@ describe.each([
     expect((await client.run('multi', 'lpop list', `set new ${'x'.repeat(50)}`, 'exec')).at(-1)).toEqual(OOM);
     expect(await client.call(['eval', 'set new v', '0'])).toEqual(OOM);
     // Concurrent pops conflict, which must not look like growth.
-    const pops = await cluster.settle(Promise.all(clients.map((each) => each.send('rpop list', 'lpop list', 'rpop list'))));
+    const pops = await cluster.settle(
+      Promise.all(clients.map((each) => each.send('rpop list', 'lpop list', 'rpop list'))),
+    );
     expect(new Set(pops.flat()).size).toBe(9);
     expect(await client.run('llen list', 'exists new')).toEqual([11, 0]);
   });

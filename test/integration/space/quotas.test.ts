@@ -13,7 +13,8 @@ const EXCEEDED = 'quota_exceeded';
 const bytes = (length: number) => Buffer.alloc(length, 'x');
 
 /** Sets a quota that the keys under the prefix have just reached. */
-const closeQuota = async ({ client }: Scene, prefix = 'a/') => client.admin.setQuota(prefix, await listedBytes(client, prefix));
+const closeQuota = async ({ client }: Scene, prefix = 'a/') =>
+  client.admin.setQuota(prefix, await listedBytes(client, prefix));
 
 test('refuses every kind of write that adds data, and applies nothing of it', () =>
   simulate(async (scene) => {
@@ -123,7 +124,11 @@ test('warns in the status and the metrics before a quota is reached', () =>
     expect((await client.admin.cluster()).findings).not.toContainEqual(expect.objectContaining({ code: 'quota_low' }));
     await client.admin.setQuota('a/', 1_000);
     expect((await client.admin.cluster()).findings).toContainEqual(
-      expect.objectContaining({ code: 'quota_low', severity: 'warning', message: expect.stringContaining('"a/" (85 %)') }),
+      expect.objectContaining({
+        code: 'quota_low',
+        severity: 'warning',
+        message: expect.stringContaining('"a/" (85 %)'),
+      }),
     );
     expect(quotaMetrics(cluster.node('n2')).map(({ read }) => read())).toEqual([
       [[{ prefix: 'a/' }, 1_000]],
@@ -137,7 +142,11 @@ test('looks up no key while there are no quotas', () =>
     onTestFinished(() => matching.mockRestore());
     const write = async () => {
       await client.put('k', 'v');
-      await client.txn().put(keyOn(cluster, 1, 'k'), 'v').put(keyOn(cluster, 2, 'k'), 'v').commit();
+      await client
+        .txn()
+        .put(keyOn(cluster, 1, 'k'), 'v')
+        .put(keyOn(cluster, 2, 'k'), 'v')
+        .commit();
       await sleep(1_000);
       return matching.mock.calls.splice(0).length;
     };
@@ -154,7 +163,10 @@ test('rejects invalid quotas, one too many, and the removal of none', () =>
     expect(await outcomeOf(client.admin.setQuota('a/', 0))).toBe('invalid_body');
     expect(await outcomeOf(client.admin.setQuota('a'.repeat(129), 1))).toBe('invalid_body');
     expect(await outcomeOf(client.admin.removeQuota('a/'))).toBe('not_found');
-    const quotas = Array.from({ length: 256 }, (_, i) => ({ prefix: `${i}/`.padStart(128, 'p'), limit_bytes: 2 ** 50 }));
+    const quotas = Array.from({ length: 256 }, (_, i) => ({
+      prefix: `${i}/`.padStart(128, 'p'),
+      limit_bytes: 2 ** 50,
+    }));
     await client.admin.request('PUT /v1/admin/settings', { quotas });
     expect(await outcomeOf(client.admin.setQuota('a/', 1))).toBe('conflict');
     expect(await client.admin.setQuota(quotas[0]!.prefix, 1)).toHaveLength(256);

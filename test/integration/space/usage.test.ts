@@ -25,7 +25,9 @@ test.each([false, true])('adds up folders of every depth, largest first (exact: 
     });
     const largest = { keys: 4, more: true, folders: [folder('a/y/', 1, 100)] };
     expect(await client.admin.usage({ prefix: 'a/', limit: 1, exact })).toMatchObject(largest);
-    expect((await client.admin.usage({ prefix: 'r:', delimiter: ':', exact })).folders).toEqual([folder('r:1:', 1, 10)]);
+    expect((await client.admin.usage({ prefix: 'r:', delimiter: ':', exact })).folders).toEqual([
+      folder('r:1:', 1, 10),
+    ]);
     expect(await client.admin.usage({ prefix: 'none', exact })).toMatchObject({ keys: 0, bytes: 0, folders: [] });
     expect(await outcomeOf(client.admin.usage({ depth: 17 }))).toBe('invalid_argument');
   }),
@@ -53,6 +55,10 @@ test('needs read access to the whole prefix', async () => {
   const { call, issue, asRoot } = await secureCluster();
   for (const key of ['app/a/1', 'apple/1', 'secret/1']) await asRoot(`PUT /v1/kv/${key}`, 1);
   const { token } = await issue();
-  expect((await call(token, 'GET /v1/usage?prefix=app/')).json()).toMatchObject({ keys: 1, folders: [folder('app/a/', 1, 8)] });
-  for (const prefix of ['', 'app', 'secret/']) expect((await call(token, `GET /v1/usage?prefix=${prefix}`)).status).toBe(403);
+  expect((await call(token, 'GET /v1/usage?prefix=app/')).json()).toMatchObject({
+    keys: 1,
+    folders: [folder('app/a/', 1, 8)],
+  });
+  for (const prefix of ['', 'app', 'secret/'])
+    expect((await call(token, `GET /v1/usage?prefix=${prefix}`)).status).toBe(403);
 });

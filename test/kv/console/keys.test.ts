@@ -1,8 +1,9 @@
 /** The console's handling of keys and values: escaping, folder listings, formats and grants. */
-import { type PageOptions, QuorateError } from '../../../src/kv/client/index.ts';
+
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { ListedKey, ListOptions } from '../../../src/kv/client/index.ts';
+import { type PageOptions, QuorateError } from '../../../src/kv/client/index.ts';
 import { allows, grantedPrefixes } from '../../../src/kv/console/keys/grants.ts';
 import { listFolder } from '../../../src/kv/console/keys/listing.ts';
 import { formatJson, fromDraft, hexDump, toDraft } from '../../../src/kv/console/keys/value-formats.ts';
@@ -82,8 +83,15 @@ describe('a folder listing', () => {
 
   async function browse(keys: string[], prefix: string, reverse = false, { maxPage = 1_000, hasFolders = true } = {}) {
     const result = { paths: [] as string[], pages: 0, requests: 0 };
-    async function listPage({ start = '', end = '~', pageSize = 0, delimiter, cursor }: ListOptions & PageOptions = {}) {
-      if (delimiter && !hasFolders) throw new QuorateError({ code: 'upgrade_required', status: 409, detail: 'level 5' });
+    async function listPage({
+      start = '',
+      end = '~',
+      pageSize = 0,
+      delimiter,
+      cursor,
+    }: ListOptions & PageOptions = {}) {
+      if (delimiter && !hasFolders)
+        throw new QuorateError({ code: 'upgrade_required', status: 409, detail: 'level 5' });
       result.requests++;
       const rest = keys.filter((key) => key.startsWith(prefix) && key >= String(start) && key < String(end)).sort();
       if (reverse) rest.reverse();

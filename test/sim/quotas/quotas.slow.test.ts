@@ -20,7 +20,11 @@ const MAX_EXCESS_BYTES = 5 * BYTES_PER_S;
 /** Makes a replica take about ten seconds to count its keys, as a large one would. */
 function slowDownScans(sleep: (delayMs: number) => Promise<void>): void {
   const { scan } = QuotaCounts.prototype;
-  const spy = vi.spyOn(QuotaCounts.prototype, 'scan').mockImplementation(async function (this: QuotaCounts, rows, step) {
+  const spy = vi.spyOn(QuotaCounts.prototype, 'scan').mockImplementation(async function (
+    this: QuotaCounts,
+    rows,
+    step,
+  ) {
     const work = await scan.call(this, rows, { ...step, rows: 20 });
     await sleep(300);
     return work;
@@ -99,7 +103,10 @@ async function simulate(cluster: SimCluster): Promise<void> {
   await sleep(30_000);
   const stored = [await listedBytes(operator, 'hog/'), await listedBytes(operator, 'neighbour/')];
   for (const { quotaUsage } of cluster.nodes)
-    expect(quotaUsage.quotas.map(({ ledger }) => ledger.usedBytes), 'the count differs from the stored keys').toEqual(stored);
+    expect(
+      quotaUsage.quotas.map(({ ledger }) => ledger.usedBytes),
+      'the count differs from the stored keys',
+    ).toEqual(stored);
 }
 
 it.each(Array.from({ length: LAST - FIRST + 1 }, (_, i) => FIRST + i))(

@@ -1,6 +1,12 @@
 /** Routes that read and change the cluster-wide settings. */
 import * as z from 'zod';
-import { MAX_DURATION_MS, MAX_KEY_BYTES, MAX_QUOTA_PREFIX_BYTES, MIN_REBUILD_AFTER_MS, MIN_VERIFY_EVERY_MS } from '../limits/cluster-limits.ts';
+import {
+  MAX_DURATION_MS,
+  MAX_KEY_BYTES,
+  MAX_QUOTA_PREFIX_BYTES,
+  MIN_REBUILD_AFTER_MS,
+  MIN_VERIFY_EVERY_MS,
+} from '../limits/cluster-limits.ts';
 import { decodeText } from '../text/base64.ts';
 import { DURATION_PATTERN, parseDuration } from '../text/duration.ts';
 import type { Routes } from './route.ts';
@@ -68,7 +74,9 @@ const settingName = z.string().regex(/^[a-z][a-z0-9_.]{0,63}$/);
 export const settingsSnapshot = component('SettingsSnapshot', {
   values: z
     .record(settingName, z.unknown() as z.ZodType<SettingValue>)
-    .describe('The fields of /v1/admin/settings, `quotas`, and the settings of /v1/admin/balance with the prefix `balance.`'),
+    .describe(
+      'The fields of /v1/admin/settings, `quotas`, and the settings of /v1/admin/balance with the prefix `balance.`',
+    ),
   unset: boundedArray(settingName).describe(
     'The settings that have their built-in default and are not known to be chosen',
   ),

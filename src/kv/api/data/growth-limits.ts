@@ -26,7 +26,8 @@ export function exceededLimit(
   for (const [op, grownBytes] of writes) {
     for (const { prefixBytes, roomBytes } of limitsOf(op) ?? []) {
       const prefix = chargedKeyOf(op).subarray(0, prefixBytes);
-      sums.getOrInsert(`${roomBytes} ${prefix.toString('latin1')}`, { prefix, roomBytes, bytes: 0 }).bytes += grownBytes;
+      sums.getOrInsert(`${roomBytes} ${prefix.toString('latin1')}`, { prefix, roomBytes, bytes: 0 }).bytes +=
+        grownBytes;
     }
   }
   const exceeded = sums.values().find(({ bytes, roomBytes }) => bytes > roomBytes);

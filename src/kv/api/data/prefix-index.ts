@@ -37,7 +37,7 @@ export class PrefixIndex<T> {
   matching(key: Uint8Array): readonly T[] {
     const entries = this.#entries;
     let low = 0;
-    for (let high = entries.length; low < high; ) {
+    for (let high = entries.length; low < high;) {
       const middle = (low + high) >> 1;
       if (compareBytes(entries[middle]!.prefix, key) <= 0) low = middle + 1;
       else high = middle;

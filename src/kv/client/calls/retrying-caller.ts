@@ -195,7 +195,9 @@ export class RetryingCaller {
       const scale = 2 ** Math.floor(state.timeouts / directory.size);
       // An attempt may get all the remaining time, but connecting stays limited so that other nodes can be tried.
       const useAllTime =
-        call.safety === 'once' || call.isSlow === true || (call.longRunning === true && (state.timeouts > 0 || state.lastServerError !== null));
+        call.safety === 'once' ||
+        call.isSlow === true ||
+        (call.longRunning === true && (state.timeouts > 0 || state.lastServerError !== null));
       const { token } = credentials;
       const owner = state.owner ?? token;
       const plan = {

@@ -53,9 +53,11 @@ async function list(client: Lister, { start, ...range }: Range, delimiter: '/' |
       ...(page.prefixes ?? []).map((path) => ({ path, item: null })),
     );
     entries.sort((a, b) => (range.reverse ? b.path.compare(a.path) : a.path.compare(b.path)));
-    if (entries.length > MAX_ENTRIES) return { entries: entries.slice(0, MAX_ENTRIES), next: entries[MAX_ENTRIES]!.path };
+    if (entries.length > MAX_ENTRIES)
+      return { entries: entries.slice(0, MAX_ENTRIES), next: entries[MAX_ENTRIES]!.path };
     cursor = page.cursor;
     if (cursor === null) return { entries, next: null };
-    if (requests >= MAX_REQUESTS && entries.length > 1) return { entries: entries.slice(0, -1), next: entries.at(-1)!.path };
+    if (requests >= MAX_REQUESTS && entries.length > 1)
+      return { entries: entries.slice(0, -1), next: entries.at(-1)!.path };
   }
 }

@@ -30,7 +30,11 @@ export function SizesPage({ params: { prefix = '' } }: { params: Params }) {
     <Page title="Sizes" subtitle="Which prefixes use the space. Sizes count keys and values once, before compression.">
       <PrefixSearch page="sizes" label="Prefix" prefix={prefix} />
       <Breadcrumbs page="sizes" prefix={prefix} />
-      {allows(grants, 'read', parseKey(prefix)) ? <Folders key={prefix} prefix={prefix} /> : <Granted prefix={prefix} />}
+      {allows(grants, 'read', parseKey(prefix)) ? (
+        <Folders key={prefix} prefix={prefix} />
+      ) : (
+        <Granted prefix={prefix} />
+      )}
     </Page>
   );
 }
@@ -70,7 +74,10 @@ function Usage({ usage: { keys, bytes, exact, folders, more }, prefix }: { usage
     { title: 'Prefix', cell: (folder) => <FolderLink name={nameOf(folder)} /> },
     numeric('Keys', (folder) => folder.keys),
     numeric('Size', (folder) => folder.bytes, byteText),
-    { title: 'Share', cell: (folder) => <Bar share={folder.bytes / bytes} label={percentText(folder.bytes / bytes)} /> },
+    {
+      title: 'Share',
+      cell: (folder) => <Bar share={folder.bytes / bytes} label={percentText(folder.bytes / bytes)} />,
+    },
   ];
   return (
     <>

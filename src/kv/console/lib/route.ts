@@ -2,7 +2,8 @@
 import { useBrowserState } from './hooks.ts';
 import { keyText, parseKey } from './key-text.ts';
 
-export type PageName = 'overview' | 'nodes' | 'shards' | 'resharding' | 'load' | 'events' | 'keys' | 'sizes' | 'locks' | 'access';
+export type PageName =
+  'overview' | 'nodes' | 'shards' | 'resharding' | 'load' | 'events' | 'keys' | 'sizes' | 'locks' | 'access';
 export type Params = Readonly<
   Partial<Record<'node' | 'plan' | 'epoch' | 'prefix' | 'key' | 'from' | 'order' | 'new', string | undefined>>
 >;

@@ -1,8 +1,9 @@
 /** Runs the writes that name a lease. Each becomes a transaction that also adds its key to the lease's members. */
-import { isOfSomeWrites } from '../../api/errors.ts';
+
 import { asBuffer } from '../../../raft/byte-reader.ts';
 import type { Timer } from '../../../raft/index.ts';
 import { OP_TRAITS } from '../../api/data/op-traits.ts';
+import { isOfSomeWrites } from '../../api/errors.ts';
 import { membersKey } from '../../api/format/lease-codec.ts';
 import type {
   ApiError,
@@ -199,8 +200,7 @@ export class LeasedWrites {
 
   async #putAll(puts: readonly QueuedPut[], mayPrune = true): Promise<void> {
     const outcome = await this.#attempt(puts, mayPrune);
-    const hasRefusedPut =
-      outcome.kind === 'failed' && isOfSomeWrites(outcome.error);
+    const hasRefusedPut = outcome.kind === 'failed' && isOfSomeWrites(outcome.error);
     if ((isFull(outcome) || hasRefusedPut) && puts.length > 1) {
       // Some of the keys may still fit, and a put that is refused must not fail the others. A full lease has been pruned.
       const half = puts.length >> 1;

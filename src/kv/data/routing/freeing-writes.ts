@@ -30,7 +30,8 @@ export interface FreeingOptions {
 /** By `lockName`. Null for a missing key. */
 type Stored = Map<string, { readonly valueBytes: number; readonly revision: number } | null>;
 
-const mayShrink = ({ kind }: TxnOp): boolean => kind === 'delete' || kind === 'put' || kind === 'splice' || kind === 'copy';
+const mayShrink = ({ kind }: TxnOp): boolean =>
+  kind === 'delete' || kind === 'put' || kind === 'splice' || kind === 'copy';
 
 function estimateGrowth(op: TxnOp, stored: Stored): number {
   if (!mayShrink(op)) return op.kind === 'append' ? op.key.length + valueBytesOf(op) : 0;
@@ -43,7 +44,9 @@ function estimateGrowth(op: TxnOp, stored: Stored): number {
 function seemsToFree({ maps, isFull }: FreeingOptions, ops: readonly TxnOp[], stored: Stored): boolean {
   const growthOf = (some: readonly TxnOp[]): number => some.reduce((sum, op) => sum + estimateGrowth(op, stored), 0);
   const byShard = Map.groupBy(ops, ({ key }) => maps.ownerOf(slotOfKey(key)));
-  return growthOf(ops) < 0 && byShard.entries().every(([shard, own]) => growthOf(own) <= MAX_MOVED_BYTES || !isFull(shard));
+  return (
+    growthOf(ops) < 0 && byShard.entries().every(([shard, own]) => growthOf(own) <= MAX_MOVED_BYTES || !isFull(shard))
+  );
 }
 
 /** Resolves to null if a key cannot be read. */
@@ -58,11 +61,16 @@ async function readSizes(
   for (let from = 0; from < ops.length; from += CONCURRENT_READS) {
     const keys = ops.slice(from, from + CONCURRENT_READS).map(({ key }) => asBuffer(key));
     const outcomes = await Promise.all(
-      keys.map((key) => get({ kind: 'get', key, consistency, maxStalenessMs: null, knownRevision: ANY_REVISION }, context)),
+      keys.map((key) =>
+        get({ kind: 'get', key, consistency, maxStalenessMs: null, knownRevision: ANY_REVISION }, context),
+      ),
     );
     if (operation.finished || outcomes.some(({ kind }) => kind === 'failed')) return null;
     for (const [i, found] of outcomes.entries()) {
-      const size = found.kind === 'found' ? { valueBytes: found.omittedBytes ?? found.value.length, revision: found.revision } : null;
+      const size =
+        found.kind === 'found'
+          ? { valueBytes: found.omittedBytes ?? found.value.length, revision: found.revision }
+          : null;
       stored.set(lockName(keys[i]!), size);
     }
   }
@@ -71,8 +79,11 @@ async function readSizes(
 
 /** Returns the revisions that the request expects of existing keys. */
 function expectedRevisions({ request }: Operation): { readonly key: Uint8Array; readonly revision: number }[] {
-  if (request.kind === 'txn') return request.part.compare.flatMap((test) => ('revision' in test && test.revision > 0 ? test : []));
-  return 'condition' in request && request.condition.kind === 'revision' ? [{ key: request.key, ...request.condition }] : [];
+  if (request.kind === 'txn')
+    return request.part.compare.flatMap((test) => ('revision' in test && test.revision > 0 ? test : []));
+  return 'condition' in request && request.condition.kind === 'revision'
+    ? [{ key: request.key, ...request.condition }]
+    : [];
 }
 
 const limited = <Op extends TxnOp>(op: Op): Op =>
@@ -90,8 +101,10 @@ export async function asFreeingCommand(
   consistency: keyof typeof READ_TIMEOUT_MS,
 ): Promise<Buffer | null> {
   const { request } = operation;
-  if (options.maps.level < LEVEL_6 || request.kind === 'batch' || request.kind === 'command' || request.kind === 'get') return null;
-  const branches: (readonly TxnOp[])[] = request.kind === 'txn' ? [request.part.success, request.part.failure] : [[request]];
+  if (options.maps.level < LEVEL_6 || request.kind === 'batch' || request.kind === 'command' || request.kind === 'get')
+    return null;
+  const branches: (readonly TxnOp[])[] =
+    request.kind === 'txn' ? [request.part.success, request.part.failure] : [[request]];
   const shrinking = branches.flat().filter(mayShrink);
   if (operation.valueBytes > MAX_UNESTIMATED_BYTES || !shrinking.some(({ kind }) => kind === 'delete')) {
     const stored = await readSizes(options, shrinking, consistency, operation);

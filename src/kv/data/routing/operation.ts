@@ -1,8 +1,8 @@
 /** The state of one key request across its attempts, and the error it fails with if none of them succeeds. */
 
-import { FULL_DISK_REMEDY } from '../../api/data/growth-limits.ts';
 import { type Clock, type GroupId, type NodeId, wallClockOffsetMs } from '../../../raft/index.ts';
 import { shardName, slotOfKey } from '../../../shardctrl/index.ts';
+import { FULL_DISK_REMEDY } from '../../api/data/growth-limits.ts';
 import { valueBytesOf } from '../../api/data/op-traits.ts';
 import type {
   ApiError,

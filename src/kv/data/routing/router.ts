@@ -78,12 +78,14 @@ export class Router {
 
   constructor(options: RouterOptions) {
     this.#options = options;
-    const get: FreeingOptions['get'] = (request, context) => new Promise((done) => this.execute(request, context, done));
+    const get: FreeingOptions['get'] = (request, context) =>
+      new Promise((done) => this.execute(request, context, done));
     this.#pending = new PendingOperations(
       options,
       (operation) => this.#attempt(operation),
       (operation) => (options.outages.isEmpty ? null : options.outages.errorOf([], this.#stuckLocksOf(operation))),
-      (operation, consistency) => asFreeingCommand({ maps: options.maps, isFull: options.isFull, get }, operation, consistency),
+      (operation, consistency) =>
+        asFreeingCommand({ maps: options.maps, isFull: options.isFull, get }, operation, consistency),
     );
     this.#readTimeouts = new AdaptiveTimeout(options.attemptMs);
     this.#search = new LeaderSearch(options, () => this.wake());

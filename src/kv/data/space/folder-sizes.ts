@@ -95,7 +95,9 @@ class Measurement {
     for (;;) {
       const isCrowded = this.#folders.size > MAX_OPEN_FOLDERS;
       this.#failedShards = [];
-      const rests = await Promise.all(parts.map(async (part, i) => (isCrowded && i > 0 ? [part] : this.#read(part, retry))));
+      const rests = await Promise.all(
+        parts.map(async (part, i) => (isCrowded && i > 0 ? [part] : this.#read(part, retry))),
+      );
       parts = rests.flat().sort((a, b) => ((a.start ?? '') < (b.start ?? '') ? -1 : 1));
       this.#dropSmallFolders(parts[0]);
       if (parts.length === 0) break;
@@ -135,7 +137,8 @@ class Measurement {
   /** Keeps only the largest of the folders that have been counted in all slots, so that memory stays bounded. */
   #dropSmallFolders(firstUnread: Part | undefined): void {
     const start = firstUnread?.start ?? '';
-    const isFinal = ({ name }: FolderSize): boolean => firstUnread === undefined || (name < start && !start.startsWith(name));
+    const isFinal = ({ name }: FolderSize): boolean =>
+      firstUnread === undefined || (name < start && !start.startsWith(name));
     const dropped = [...this.#folders.values().filter(isFinal)].sort(largestFirst).slice(this.#query.limit);
     for (const { name } of dropped) this.#folders.delete(name);
     this.#hasMore ||= dropped.length > 0;
@@ -144,7 +147,10 @@ class Measurement {
   #timedOut(): Result<never> {
     const error = unavailableError(this.#options, this.#failedShards, this.#timeoutMs);
     if (error !== null && (error.code === 'no_leader' || !this.#query.exact)) return { ok: false, error };
-    return fail('unavailable', 'the keys could not all be read in time: use a longer timeout or prefix, or an estimate');
+    return fail(
+      'unavailable',
+      'the keys could not all be read in time: use a longer timeout or prefix, or an estimate',
+    );
   }
 }
 
@@ -152,7 +158,10 @@ class Measurement {
 export function serveFolderSizes(options: SnapshotOptions): FolderSizes {
   const { clock, host, leaders, rpc } = options;
   rpc.serve(sizesMethod, async ({ shard, timeoutMs, ...request }) => {
-    const limits = { budget: new Deadline(clock, Math.min(BUDGET_MS, timeoutMs / 2)), deadline: new Deadline(clock, timeoutMs) };
+    const limits = {
+      budget: new Deadline(clock, Math.min(BUDGET_MS, timeoutMs / 2)),
+      deadline: new Deadline(clock, timeoutMs),
+    };
     const replica = leaders.localReplica(shard);
     if (replica === undefined || !(await readBarrier(replica, clock, timeoutMs))) return null;
     return readState(host, replica, (machine) => machine.folderSizes(request, (until) => !limits[until].isExpired()));

@@ -34,14 +34,18 @@ export function limitWrite({ index }: Pick<QuotaUsage, 'index'>, request: KvRequ
   if (index === null || !mayGrow(request)) return request;
   const quotas = quotasOf(index, request);
   if (quotas.length === 0) return request;
-  return withLimits(request, quotas.filter((quota) => maxGrowthOf(request) > roomOf(quota)));
+  return withLimits(
+    request,
+    quotas.filter((quota) => maxGrowthOf(request) > roomOf(quota)),
+  );
 }
 
 /** Deletions get the limits too, so that they make room for the other writes of their branch. */
 function limitBranch(index: Index, ops: readonly TxnOp[]): readonly TxnOp[] {
   const growth = new Map<QuotaState, number>();
   for (const op of ops)
-    if (mayGrow(op)) for (const quota of quotasOf(index, op)) growth.set(quota, (growth.get(quota) ?? 0) + maxGrowthOf(op));
+    if (mayGrow(op))
+      for (const quota of quotasOf(index, op)) growth.set(quota, (growth.get(quota) ?? 0) + maxGrowthOf(op));
   const isTight = (quota: QuotaState): boolean => (growth.get(quota) ?? 0) > roomOf(quota);
   return growth.keys().some(isTight) ? ops.map((op) => withLimits(op, quotasOf(index, op).filter(isTight))) : ops;
 }

@@ -17,7 +17,8 @@ export interface ShardCount extends Omit<QuotaCount, 'prefix'> {
 /** Returns what has been written on a shard between two of its reports, or 0 if they do not tell. */
 function growthBetween(before: ShardCount | undefined, after: ShardCount): number {
   if (before === undefined) return 0;
-  if (before.node === after.node && before.startedMs === after.startedMs) return after.writtenBytes - before.writtenBytes;
+  if (before.node === after.node && before.startedMs === after.startedMs)
+    return after.writtenBytes - before.writtenBytes;
   const isComparable = before.isComplete && after.isComplete && formatSlots(before.slots) === formatSlots(after.slots);
   return isComparable ? after.bytes - before.bytes : 0;
 }

@@ -127,9 +127,16 @@ export class QuotaUsage {
       shards: leaders.map((replica) => {
         const machine = kvMachineOf(replica);
         const served = machine.servedSlots();
-        return { shard: replica.group, applied: replica.applied, slots: served, counts: machine.quotaCounts.counts(served) };
+        return {
+          shard: replica.group,
+          applied: replica.applied,
+          slots: served,
+          counts: machine.quotaCounts.counts(served),
+        };
       }),
-      used: this.quotas.flatMap(({ prefix, ledger }) => (ledger.isCounted ? [[prefix, ledger.usedBytes] as [string, number]] : [])),
+      used: this.quotas.flatMap(({ prefix, ledger }) =>
+        ledger.isCounted ? [[prefix, ledger.usedBytes] as [string, number]] : [],
+      ),
     };
   }
 }

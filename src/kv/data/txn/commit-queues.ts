@@ -6,8 +6,9 @@
  * There is one queue for each `CommitPlan`. A transaction starts at once if its queue is idle. Otherwise it waits, and
  * shares the queue's next commit with the other transactions that have arrived meanwhile.
  */
-import { limitsOf } from '../../api/data/growth-limits.ts';
+
 import type { Clock } from '../../../raft/index.ts';
+import { limitsOf } from '../../api/data/growth-limits.ts';
 import { valueBytesOf } from '../../api/data/op-traits.ts';
 import { withTimeout } from '../../cluster/rpc/waiting.ts';
 import { appendsOf, lockKeyOf, type TxnPart } from '../../storage/store/index.ts';

@@ -1,5 +1,5 @@
 /** Handles the routes for the cluster-wide settings, which the controller stores. */
-import { changeQuotas } from './space-handlers.ts';
+
 import { isDeepStrictEqual } from 'node:util';
 import {
   activeLevel,
@@ -18,6 +18,7 @@ import { formatDuration, formatInterval, parseDuration } from '../../api/text/du
 import { announceChange } from '../../auth/access-sync.ts';
 import { Deadline } from '../../cluster/rpc/deadline.ts';
 import { type AdminContext, controllerTimeout, propose } from './admin-context.ts';
+import { changeQuotas } from './space-handlers.ts';
 
 export function settingsHandlers(context: AdminContext): Handlers<typeof settingsRoutes> {
   return {

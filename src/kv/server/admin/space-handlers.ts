@@ -27,7 +27,11 @@ const viewOf = ({ quotaUsage }: AdminContext): QuotasView => ({
 });
 
 /** Changes the quotas, and waits until the healthy nodes enforce them. */
-export async function changeQuotas(context: AdminContext, change: QuotaChange, deadline: Deadline): Promise<Result<QuotasView>> {
+export async function changeQuotas(
+  context: AdminContext,
+  change: QuotaChange,
+  deadline: Deadline,
+): Promise<Result<QuotasView>> {
   const { clock, maps, quotaUsage } = context;
   const error = maps.requireLevel(LEVEL_6, 'quotas');
   if (error !== null) return { ok: false, error };

@@ -6,7 +6,6 @@
  * does after syncing the tables and the MANIFEST.
  */
 
-import { sizeMarks } from './size-marks.ts';
 import { readdir, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -36,6 +35,7 @@ import { logNumber } from './recovery/log-repair.ts';
 import { type LevelManifest, readManifest } from './recovery/manifest.ts';
 import { markSuspect } from './recovery/table-check.ts';
 import type { SerialQueue } from './serial-queue.ts';
+import { sizeMarks } from './size-marks.ts';
 
 /** Less data than this needs no size marks. */
 const MIN_MARKED_BYTES = 256 * 1024;

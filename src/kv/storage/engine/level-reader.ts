@@ -2,12 +2,12 @@
  * Reads a closed LevelDB database without writing anything. LevelDB cannot do that: opening a database creates a table,
  * a log and a MANIFEST. This reader blocks the event loop and is much slower, so it serves only while the disk is full.
  */
-import { sizeMarks } from './size-marks.ts';
+
 import { closeSync, openSync, readSync } from 'node:fs';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ByteReader } from '../../../raft/byte-reader.ts';
-import type { SizeMark, EngineOp, EngineRange, EngineRow } from '../../../raft/index.ts';
+import type { EngineOp, EngineRange, EngineRow, SizeMark } from '../../../raft/index.ts';
 import { firstAtLeast, type Row, takeRange } from '../../../raft/sorted-rows.ts';
 import { EngineCorruptError } from './errors.ts';
 import type { LiveTable } from './level-binding.ts';
@@ -24,6 +24,7 @@ import {
   readHandle,
   tableName,
 } from './recovery/table-format.ts';
+import { sizeMarks } from './size-marks.ts';
 
 const CACHED_INDEXES = 64;
 

@@ -63,7 +63,9 @@ async function marksOfTable(path: string, sizeBytes: number, { gte, lt }: Range,
 
 /** Implements `StateEngine.sizeMarks`. Skips a table that is gone or corrupt, which a read of its rows will report. */
 export async function sizeMarks(directory: string, all: readonly LiveTable[], range: Range): Promise<SizeMark[]> {
-  const tables = all.filter(({ firstKey, lastKey }) => lastKey.compare(range.gte) >= 0 && firstKey.compare(range.lt) < 0);
+  const tables = all.filter(
+    ({ firstKey, lastKey }) => lastKey.compare(range.gte) >= 0 && firstKey.compare(range.lt) < 0,
+  );
   if (tables.length > MAX_INDEXED_TABLES)
     return tables.flatMap(({ lastKey: key, sizeBytes: bytes }) => (key.compare(range.lt) < 0 ? { key, bytes } : []));
   const totalBytes = tables.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);

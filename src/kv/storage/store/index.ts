@@ -7,7 +7,6 @@ export type {
 export type { BackupPage, BackupView } from './backup/backup-view.ts';
 export {
   addsData,
-  mayGrow,
   commandWithTraits,
   decodeCommand,
   decodeKeyWrite,
@@ -19,6 +18,7 @@ export {
   isTxn,
   levelOf,
   levelOfCommand,
+  mayGrow,
   setTimestamp,
   toClusterTime,
 } from './command-codec.ts';
@@ -79,7 +79,9 @@ export { SLOT_RESULTS } from './migration/slot-transitions.ts';
 export type { SlotCopy } from './recovery/slot-copies.ts';
 export { isWrite, isWriteResult, type KvCommand, type KvResult } from './registry.ts';
 export { decodeLookup, decodeResult, encodeLookup, encodeResult } from './result-codec.ts';
+export type { FolderSize } from './sizes/folder-tally.ts';
 export type { HistoryLimits } from './state/history.ts';
+export type { QuotaCount } from './state/quota-counts.ts';
 export { IdempotencyChecks } from './state/store-state.ts';
 export type { JournalSize } from './state/totals-table.ts';
 export type { Prepared, TxnView } from './state/txn-table.ts';
@@ -98,5 +100,3 @@ export type { Checkpoint, CheckpointReport, CheckpointRequest } from './verify/c
 export type { ScanPace } from './verify/each-row.ts';
 export type { Finding } from './verify/findings.ts';
 export type { ListedRecord, RecordListing } from './verify/record-listing.ts';
-export type { QuotaCount } from './state/quota-counts.ts';
-export type { FolderSize } from './sizes/folder-tally.ts';

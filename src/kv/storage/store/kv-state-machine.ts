@@ -3,8 +3,6 @@
  * deterministic: its only inputs are stored rows and log entries, which carry the leader's timestamp.
  */
 
-import type { QuotaCounts } from './state/quota-counts.ts';
-import { folderSizes, type HasTime, type ShardSizes, type SizesRequest } from './sizes/folder-sizes.ts';
 import { asBuffer } from '../../../raft/byte-reader.ts';
 import type {
   EngineRow,
@@ -62,9 +60,11 @@ import { RowSweeper } from './migration/row-sweeper.ts';
 import { type SlotCopy, slotCopies } from './recovery/slot-copies.ts';
 import type { KvCommand, KvResult } from './registry.ts';
 import { rowFault } from './row-faults.ts';
+import { folderSizes, type HasTime, type ShardSizes, type SizesRequest } from './sizes/folder-sizes.ts';
 import { SubjectKind, type TrackedChange } from './state/change-table.ts';
 import { consumerKeys } from './state/consumer-index.ts';
 import type { History } from './state/history.ts';
+import type { QuotaCounts } from './state/quota-counts.ts';
 import type { RecentChanges } from './state/recent-changes.ts';
 import { queryRecord, SLOT_INDEX_ROWS } from './state/record-table.ts';
 import { loadRow, queryRows } from './state/row-queries.ts';

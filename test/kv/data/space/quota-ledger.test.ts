@@ -20,7 +20,8 @@ it('keeps the share of a silent shard, and follows the others across a change of
 });
 
 it('adds what is written while a shard is counted anew', () => {
-  const scanning = (bytes: number, writtenBytes: number) => count(2, bytes, { isComplete: false, startedMs: 5, writtenBytes });
+  const scanning = (bytes: number, writtenBytes: number) =>
+    count(2, bytes, { isComplete: false, startedMs: 5, writtenBytes });
   expect(usedAfter(COUNTED, [count(1, 100), scanning(0, 0)], [count(1, 100), scanning(20, 50)])).toBe(350);
 });
 

@@ -19,7 +19,10 @@ async function render(colors: Colors, { keys, bytes, exact, folders, more }: Usa
     percentText(folder.bytes / bytes),
   ]);
   const columns = ['PREFIX', numeric('KEYS'), numeric('SIZE'), numeric('SHARE')];
-  const notes = [...(more ? ['smaller folders are left out'] : []), ...(exact ? [] : ['estimated; --exact reads every key'])];
+  const notes = [
+    ...(more ? ['smaller folders are left out'] : []),
+    ...(exact ? [] : ['estimated; --exact reads every key']),
+  ];
   const total = `total: ${plural(keys, 'key')}, ${byteText(bytes)}${notes.length > 0 ? ` (${notes.join('; ')})` : ''}`;
   return rows.length === 0 ? total : `${await renderTable(colors, columns, rows)}\n${total}`;
 }

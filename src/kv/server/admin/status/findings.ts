@@ -3,8 +3,6 @@
  * metrics only present the result. See docs/design/status.md.
  */
 
-import { FULL_DISK_REMEDY } from '../../../api/data/growth-limits.ts';
-import { escapeControls } from '../../../api/text/terminal.ts';
 import type { GroupId, NodeId } from '../../../../raft/index.ts';
 import {
   inSameNode,
@@ -42,12 +40,14 @@ import {
 } from '../../../../shardctrl/index.ts';
 import { FINDING_CODES, type Finding, type FindingCode, findingOf } from '../../../api/admin/findings.ts';
 import { CERTIFICATE_DAYS, DAY_MS } from '../../../api/auth/certificate-days.ts';
+import { FULL_DISK_REMEDY } from '../../../api/data/growth-limits.ts';
 import type { ClusterAssessment, ClusterView, NodeView } from '../../../api/index.ts';
 import { defaultShardsFor } from '../../../api/limits/cluster-limits.ts';
 import { affectsHealth, hasHealthyMembers } from '../../../api/telemetry/cluster-status.ts';
 import { CLOCK_WARNING_MS } from '../../../api/telemetry/node-concerns.ts';
 import { formatDuration } from '../../../api/text/duration.ts';
 import { listText } from '../../../api/text/list.ts';
+import { escapeControls } from '../../../api/text/terminal.ts';
 import type { PlanShards } from '../../../cluster/map/controller-methods.ts';
 import { reportedFault } from '../../../cluster/membership/stop-guard.ts';
 import { LOST_SHARD_REMEDY } from '../../../cluster/outages/shard-outages.ts';
@@ -190,7 +190,10 @@ function* quotaFindings(_: Observation, { quotaUsage }: AdminContext) {
     .sort((a, b) => b.share - a.share)
     .map(({ prefix, share }) => `${escapeControls(JSON.stringify(prefix))} (${Math.floor(100 * share)} %)`);
   if (texts.length > 0)
-    yield findingOf('quota_low', `little or nothing is left of the quota of ${listed(texts)}: see 'quorate quota list'`);
+    yield findingOf(
+      'quota_low',
+      `little or nothing is left of the quota of ${listed(texts)}: see 'quorate quota list'`,
+    );
 }
 
 function* planFindings(seen: Observation, context: AdminContext) {

@@ -130,7 +130,8 @@ export function keyAt(block: Buffer, at: number): Buffer {
     const restBytes = reader.varint('key length');
     const valueBytes = reader.varint('value length');
     reader.raw(restBytes, 'key').copy(currentKey, shared);
-    if (reader.offset + valueBytes >= at) return Buffer.from(currentKey.subarray(0, shared + restBytes - KEY_TRAILER_BYTES));
+    if (reader.offset + valueBytes >= at)
+      return Buffer.from(currentKey.subarray(0, shared + restBytes - KEY_TRAILER_BYTES));
     reader.skip(valueBytes, 'value');
   }
 }

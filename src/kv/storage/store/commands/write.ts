@@ -3,10 +3,10 @@
  * of read-only prefixes, logs and held locks, growth limits, and lazy expiry. Ownership is checked at apply time because a slot can freeze
  * between the proposal of a write and its commit.
  */
-import { exceededLimit } from '../../../api/data/growth-limits.ts';
-import { MeasuredKey } from './measured-key.ts';
+
 import { asBuffer } from '../../../../raft/byte-reader.ts';
 import { LEVEL_4, slotOfKey } from '../../../../shardctrl/index.ts';
+import { exceededLimit } from '../../../api/data/growth-limits.ts';
 import { hasPrefix } from '../../../api/data/key-range.ts';
 import type { Condition, Expiry, WriteCommand, WriteResult } from '../../../api/data/keys.ts';
 import { lockHolderOf, writeToHeldLock } from '../../../api/data/leases.ts';
@@ -22,6 +22,7 @@ import type { CommandDefinition, Tagged } from './definition.ts';
 import { type Conflict, IdempotencyHandle, idempotencyRows } from './idempotency.ts';
 import { KeyHandle } from './key-handle.ts';
 import { protectsLogs, refuseLogKey, stampCounter, unstampedCounterOf } from './log-protection.ts';
+import { MeasuredKey } from './measured-key.ts';
 
 /** What a write may do to its key. */
 export interface KeyAccess

@@ -100,7 +100,9 @@ export function encodeWrite<Command extends WriteFields>(codec: WriteCodec<Comma
   const idempotencyLength = idempotency === null ? 0 : 1 + idempotency.key.length + FINGERPRINT_BYTES;
   const leaseLength = lease === undefined ? 0 : 1 + lease.length;
   const limitsLength = limits === undefined ? 0 : 2 + LIMIT_BYTES * limits.length;
-  const bytes = Buffer.allocUnsafe(KEY_AT + key.length + limitsLength + leaseLength + textLength + idempotencyLength + payload.length);
+  const bytes = Buffer.allocUnsafe(
+    KEY_AT + key.length + limitsLength + leaseLength + textLength + idempotencyLength + payload.length,
+  );
   bytes[FLAGS_AT] =
     CONDITIONS.indexOf(condition.kind) |
     (idempotency === null ? 0 : HAS_IDEMPOTENCY_KEY) |
@@ -136,7 +138,8 @@ export function encodeWrite<Command extends WriteFields>(codec: WriteCodec<Comma
 function writeLimits(bytes: Buffer, from: number, limits: readonly GrowthLimit[]): number {
   bytes[FLAGS_AT]! |= HAS_LIMITS | (mustFree(limits) ? MUST_FREE : 0);
   let at = bytes.writeUInt16LE(limits.length, from);
-  for (const { prefixBytes, roomBytes } of limits) at = bytes.writeDoubleLE(roomBytes, bytes.writeUInt16LE(prefixBytes, at));
+  for (const { prefixBytes, roomBytes } of limits)
+    at = bytes.writeDoubleLE(roomBytes, bytes.writeUInt16LE(prefixBytes, at));
   return at;
 }
 

@@ -59,12 +59,15 @@ class Reader {
   }
 
   /** Resolves to what it has found, and to the name at which it has stopped if `mayGoOn` has returned false. */
-  async read({ start, end }: Omit<Cell, 'markedBytes'>, mayGoOn: () => boolean): Promise<Counted & { next: string | null }> {
+  async read(
+    { start, end }: Omit<Cell, 'markedBytes'>,
+    mayGoOn: () => boolean,
+  ): Promise<Counted & { next: string | null }> {
     const { gte: first, lt: last } = this.#range;
     const rowOf = (name: string): Buffer => Buffer.concat([first, Buffer.from(name, 'latin1')]);
     const lt = end === null ? last : rowOf(end);
     const counted = { keys: 0, bytes: 0 };
-    for (let gte = rowOf(start); gte.compare(lt) < 0; ) {
+    for (let gte = rowOf(start); gte.compare(lt) < 0;) {
       const range = { ...READ, gte, lt };
       const rows = await this.#snapshot.range(range);
       for (const { key, value } of rows) {
@@ -82,7 +85,10 @@ class Reader {
   }
 }
 
-const rowsOf = (prefix: Buffer) => ({ gte: recordKey(prefix), lt: recordKey(prefixSuccessor(prefix) ?? RESERVED_START) });
+const rowsOf = (prefix: Buffer) => ({
+  gte: recordKey(prefix),
+  lt: recordKey(prefixSuccessor(prefix) ?? RESERVED_START),
+});
 
 /** Adds to each stratum's folder what its unread cells probably hold. */
 function extrapolate(tally: FolderTally, strata: readonly Stratum[], read: ReadonlyMap<Cell, Counted>): void {
@@ -95,7 +101,12 @@ function extrapolate(tally: FolderTally, strata: readonly Stratum[], read: Reado
     const sum = (field: keyof Counted): number => sample.reduce((total, cell) => total + read.get(cell)![field], 0);
     const keys = Math.round(scale * sum('keys'));
     // A folder without a key that was read may hold only garbage.
-    if (keys > 0) tally.add(tally.foldersOf(folder).findLast((name) => tally.sizes.has(name)) ?? '', keys, Math.round(scale * sum('bytes')));
+    if (keys > 0)
+      tally.add(
+        tally.foldersOf(folder).findLast((name) => tally.sizes.has(name)) ?? '',
+        keys,
+        Math.round(scale * sum('bytes')),
+      );
   }
 }
 
@@ -145,7 +156,11 @@ export async function folderSizes(
     }
     const named = marks.map(({ key, bytes }) => ({ name: key.toString('latin1', range.gte.length), bytes }));
     named.sort((a, b) => (a.name < b.name ? -1 : Number(a.name > b.name)));
-    const isComplete = await readSample(reader, stratify(named, request.delimiter.toString('latin1'), request.depth), hasTime);
+    const isComplete = await readSample(
+      reader,
+      stratify(named, request.delimiter.toString('latin1'), request.depth),
+      hasTime,
+    );
     if (isComplete === null) return null;
     const folders = [...sizes.values()].sort((a, b) => b.bytes - a.bytes).slice(0, MAX_FOLDERS);
     return { served, folders, isExact: isComplete && folders.length === sizes.size, next: null };

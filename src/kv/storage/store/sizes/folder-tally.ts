@@ -22,7 +22,7 @@ export class FolderTally {
   /** Returns the folders that contain a key or folder, from the empty name to the innermost. */
   foldersOf(name: string): string[] {
     const folders = [''];
-    for (let end = 0; folders.length <= this.#depth; ) {
+    for (let end = 0; folders.length <= this.#depth;) {
       const at = name.indexOf(this.#delimiter, end);
       if (at < 0) break;
       end = at + this.#delimiter.length;

@@ -35,12 +35,14 @@ export interface Cell {
   readonly markedBytes: number;
 }
 
-const successorOf = (name: string): string | undefined => prefixSuccessor(Buffer.from(name, 'latin1'))?.toString('latin1');
+const successorOf = (name: string): string | undefined =>
+  prefixSuccessor(Buffer.from(name, 'latin1'))?.toString('latin1');
 
 /** Reverses the binary digits of a number. The first results for 0, 1, 2, … are spread evenly over [0, 1). */
 function vanDerCorput(number: number): number {
   let result = 0;
-  for (let [rest, digit] = [number, 0.5]; rest > 0; [rest, digit] = [rest >> 1, digit / 2]) result += (rest & 1) * digit;
+  for (let [rest, digit] = [number, 0.5]; rest > 0; [rest, digit] = [rest >> 1, digit / 2])
+    result += (rest & 1) * digit;
   return result;
 }
 
@@ -54,7 +56,9 @@ export function stratify(marks: readonly Mark[], delimiter: string, depth: numbe
   const marked = new FolderTally(delimiter, depth);
   for (const { name, bytes } of marks) marked.add(name, 0, bytes);
   const totalBytes = marked.sizes.get('')?.bytes ?? 0;
-  const large = new Set(marked.sizes.values().flatMap(({ name, bytes }) => (bytes >= MIN_FOLDER_SHARE * totalBytes ? [name] : [])));
+  const large = new Set(
+    marked.sizes.values().flatMap(({ name, bytes }) => (bytes >= MIN_FOLDER_SHARE * totalBytes ? [name] : [])),
+  );
   const bounds = [...new Set(['', ...[...large].flatMap((name) => [name, successorOf(name) ?? name])])].sort();
   const cellBytes = Math.min(CELL_BYTES.max, Math.max(CELL_BYTES.min, totalBytes / MAX_CELLS));
   const largeBytes = LARGE_MARK * (Float64Array.from(marks, ({ bytes }) => bytes).sort()[marks.length >> 1] ?? 0);
@@ -75,7 +79,8 @@ export function stratify(marks: readonly Mark[], delimiter: string, depth: numbe
       [start, markedBytes] = [`${name}\0`, 0];
     }
     // The last cell is a stratum of its own, and so is always read. It has the keys that were appended after the marks.
-    for (const cells of [usual, withLargeValue, [{ start, end, markedBytes }]]) if (cells.length > 0) strata.push({ folder, cells });
+    for (const cells of [usual, withLargeValue, [{ start, end, markedBytes }]])
+      if (cells.length > 0) strata.push({ folder, cells });
   }
   return strata;
 }

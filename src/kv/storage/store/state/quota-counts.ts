@@ -23,7 +23,9 @@ class SlotSums {
   readonly #blocks: (Float64Array | undefined)[] = [];
 
   add(slot: number, amount: number): void {
-    const block = (this.#blocks[Math.floor(slot / BLOCK_SLOTS)] ??= new Float64Array(BLOCK_SLOTS + 1));
+    const at = Math.floor(slot / BLOCK_SLOTS);
+    this.#blocks[at] ??= new Float64Array(BLOCK_SLOTS + 1);
+    const block = this.#blocks[at];
     block[slot % BLOCK_SLOTS]! += amount;
     block[BLOCK_SLOTS]! += amount;
   }
@@ -38,7 +40,7 @@ class SlotSums {
   sum(slots: SlotRanges): number {
     let sum = 0;
     for (const [first, last] of slots) {
-      for (let slot = first; slot <= last; ) {
+      for (let slot = first; slot <= last;) {
         const isWhole = slot % BLOCK_SLOTS === 0 && slot + BLOCK_SLOTS <= last + 1;
         sum += this.#blocks[Math.floor(slot / BLOCK_SLOTS)]?.[isWhole ? BLOCK_SLOTS : slot % BLOCK_SLOTS] ?? 0;
         slot += isWhole ? BLOCK_SLOTS : 1;

@@ -217,12 +217,11 @@ export class Execution {
   #stage(op: WriteCommand): StepResult {
     const [state, { mirroredPrefix }, key] = [this.#state, this.#part, this.#keyOf(op)];
     const changes = this.#openedBytes > MAX_OPEN_BYTES ? [] : this.#changes;
-    const result = (
+    const result =
       WRITES[op.kind].refuseReadOnly(state, key, op, mirroredPrefix) ??
       // The shard that voted the copies has checked its logs. See `changesLog`.
       (key instanceof KeyHandle ? WRITES[op.kind].refuseLogChange(state, key, op, mirroredPrefix) : null) ??
-      applyWrite(new StagedKey(key, changes), op, protectsLocks(state))
-    );
+      applyWrite(new StagedKey(key, changes), op, protectsLocks(state));
     if (op.limits === undefined) return result;
     // A transaction with limits has no copies, which may lack their values: see `mayShare`.
     const grownBytes = key instanceof KeyHandle ? WRITES[op.kind].growthOf(state, key, op) : null;

@@ -10,8 +10,8 @@
  *   members := shift list(0 | 1 part)
  */
 
-import { mustFree } from '../../../api/data/growth-limits.ts';
 import { ByteReader, DecodeError } from '../../../../raft/byte-reader.ts';
+import { mustFree } from '../../../api/data/growth-limits.ts';
 import type { Compare, TxnOp } from '../../../api/data/keys.ts';
 import { ByteWriter } from '../../../api/format/byte-writer.ts';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.ts';

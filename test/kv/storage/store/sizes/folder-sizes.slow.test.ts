@@ -18,7 +18,8 @@ it('is within a tenth for each large folder, also with garbage and the rows of a
   const random = new SeededRandom(1);
   const noise = Buffer.from(Array.from({ length: 400_000 }, () => random.int(0, 255)));
   const zeros = Buffer.alloc(noise.length);
-  const valueFrom = (bytes: number, source: Buffer) => source.subarray(random.int(0, source.length - bytes)).subarray(0, bytes);
+  const valueFrom = (bytes: number, source: Buffer) =>
+    source.subarray(random.int(0, source.length - bytes)).subarray(0, bytes);
   const folder = (name: string, count: number, bytes: (i: number) => number, source = noise) =>
     Array.from({ length: count }, (_, i) => ({ name: `${name}${1e6 + i}`, value: valueFrom(bytes(i), source) }));
   const records = [
@@ -50,10 +51,10 @@ it('is within a tenth for each large folder, also with garbage and the rows of a
     const snapshotRange = () => {
       const snapshot = engine.snapshot();
       const range = async (wanted: EngineRange) => {
- const rows = await snapshot.range(wanted);
- read += rows.length;
- return rows;
-};
+        const rows = await snapshot.range(wanted);
+        read += rows.length;
+        return rows;
+      };
       return { range, close: () => snapshot.close() };
     };
     const request = { prefix: Buffer.alloc(0), delimiter: Buffer.from('/'), depth: 2, slots, start: null };
@@ -65,7 +66,8 @@ it('is within a tenth for each large folder, also with garbage and the rows of a
   async function expectAccurate(live: typeof records, slots: SlotRanges): Promise<void> {
     const truth = new Map<string, number>();
     for (const { name, value } of live.filter((each) => slotOfKey(Buffer.from(each.name)) <= slots[0]![1]))
-      for (const each of ['', name.slice(0, name.indexOf('/') + 1)]) truth.set(each, (truth.get(each) ?? 0) + name.length + value.length);
+      for (const each of ['', name.slice(0, name.indexOf('/') + 1)])
+        truth.set(each, (truth.get(each) ?? 0) + name.length + value.length);
     const [all, sample] = [await measure(slots, Number.POSITIVE_INFINITY), await measure(slots, KEYS / 3)];
     expect(sample.isExact).toBe(false);
     for (const [name, bytes] of truth) {
@@ -76,9 +78,13 @@ it('is within a tenth for each large folder, also with garbage and the rows of a
 
   await write(records);
   await expectAccurate(records, ALL_SLOTS);
-  const isDeleted = ({ name }: { name: string }, i: number) => i % 3 === 0 || (name > 'plain/' && name < 'plain/1020000');
+  const isDeleted = ({ name }: { name: string }, i: number) =>
+    i % 3 === 0 || (name > 'plain/' && name < 'plain/1020000');
   const live = records.filter((record, i) => !isDeleted(record, i));
-  await write([...records.filter(isDeleted).map(({ name }) => ({ name, value: null })), ...live.filter((_, i) => i % 4 === 0)]);
+  await write([
+    ...records.filter(isDeleted).map(({ name }) => ({ name, value: null })),
+    ...live.filter((_, i) => i % 4 === 0),
+  ]);
   await expectAccurate(live, ALL_SLOTS);
   await expectAccurate(live, [[0, 8_191]]);
   await engine.close();
