@@ -24,7 +24,7 @@ const LAYERS = {
   'src/kv/redis': 'protocol keyspace commands steps scripts pubsub connections',
   'src/kv/server/admin': 'status members plans',
   'src/kv/console': 'styles lib ui cluster reshard overview keys locks access shell',
-  'src/kv/storage/store': 'format state commands txn migration verify recovery backup',
+  'src/kv/storage/store': 'format state commands txn migration verify recovery backup sizes',
 };
 
 /** The only modules that may do I/O or use real time and randomness. All others get these through ports. */

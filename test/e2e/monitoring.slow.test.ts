@@ -19,6 +19,7 @@ beforeAll(async () => {
   client = cluster.connect();
   // The log's slot belongs to s1.
   await client.txn().append('{b}', 'entry').put('{b}/.consumers/c', '0').commit();
+  await client.admin.setQuota('app/', 2 ** 30);
 });
 
 afterAll(() => cluster.close());

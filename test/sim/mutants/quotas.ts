@@ -1,7 +1,7 @@
 /** Mutants of quotas, which have a simulation of their own. */
 import type { TestedMutant } from './mutant.ts';
 
-const test = ['test/sim/quotas/quotas.slow.test.ts', 'with seed 1'] as const;
+const test = ['test/sim/quotas/quotas.slow.test.ts', 'keeps a writer within its quota'] as const;
 
 export const QUOTA_MUTANTS: readonly TestedMutant[] = [
   {

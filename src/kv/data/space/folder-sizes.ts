@@ -160,6 +160,7 @@ export function serveFolderSizes(options: SnapshotOptions): FolderSizes {
   rpc.serve(sizesMethod, async ({ shard, timeoutMs, ...request }) => {
     const limits = {
       budget: new Deadline(clock, Math.min(BUDGET_MS, timeoutMs / 2)),
+      extension: new Deadline(clock, timeoutMs / 2),
       deadline: new Deadline(clock, timeoutMs),
     };
     const replica = leaders.localReplica(shard);

@@ -3,6 +3,7 @@
  * it to 4 KiB before compression, so blocks measure data however well it compresses. Only a block with a large value
  * is larger, and its header tells by how much.
  */
+import { countWhile } from '../../../raft/sorted-rows.ts';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ByteReader } from '../../../raft/byte-reader.ts';
@@ -37,23 +38,30 @@ interface Detail {
   readonly markBytes: number;
 }
 
+/** An index stores whole keys. */
+const keyOf = ({ keyRest }: { readonly keyRest: Buffer }): Buffer => keyRest.subarray(0, -KEY_TRAILER_BYTES);
+
 async function marksOfTable(path: string, sizeBytes: number, { gte, lt }: Range, detail: Detail): Promise<SizeMark[]> {
   await using file = await open(path);
   const read = ({ offset, end }: Handle): Promise<Buffer> => readAt(file, offset, end - offset);
   const { index } = readFooter(await readAt(file, sizeBytes - FOOTER_BYTES, FOOTER_BYTES), sizeBytes);
-  const entries = entriesIn(await read(index), index);
-  const data = detail.readsBlocks ? await read({ offset: 0, end: index.offset }) : null;
+  const all = entriesIn(await read(index), index);
+  const countBelow = (bound: Uint8Array): number => countWhile(all, (entry) => keyOf(entry).compare(bound) < 0);
+  const entries = all.slice(countBelow(gte), countBelow(lt) + 1);
+  if (entries.length === 0) return [];
+  const handles = entries.map(({ value }) => readHandle(new ByteReader(value), sizeBytes));
+  const span = { offset: handles[0]!.offset, end: handles.at(-1)!.end };
+  const data = detail.readsBlocks ? await read(span) : null;
   const marks: SizeMark[] = [];
   let bytes = 0;
-  for (const [i, { keyRest, value }] of entries.entries()) {
-    const { offset, end } = readHandle(new ByteReader(value), sizeBytes);
-    const block = data?.subarray(offset, end);
+  for (const [i, { offset, end }] of handles.entries()) {
+    const block = data?.subarray(offset - span.offset, end - span.offset);
     const blockBytes = block ? contentBytesOf(block) : Math.max(BLOCK_BYTES, end - offset);
     bytes += blockBytes;
     if (bytes < detail.markBytes && i + 1 < entries.length) continue;
-    // An index stores whole keys. Each lies somewhere between two blocks, which can be far from a large value.
+    // The key in the index lies somewhere between two blocks, which can be far from a large value.
     const isLarge = block !== undefined && blockBytes >= LARGE_BLOCK_BYTES;
-    const key = isLarge ? keyAt(block, LARGE_BLOCK_BYTES / 2) : keyRest.subarray(0, -KEY_TRAILER_BYTES);
+    const key = isLarge ? keyAt(block, LARGE_BLOCK_BYTES / 2) : keyOf(entries[i]!);
     if (key.compare(lt) >= 0) break;
     if (key.compare(gte) >= 0) marks.push({ key, bytes });
     bytes = 0;

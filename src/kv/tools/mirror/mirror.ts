@@ -25,12 +25,14 @@ import { pointChanges } from './point-changes.ts';
 const POINT_INTERVAL_MS = 2_000;
 /**
  * `not_found` means that a node has lost its view of the cut, `lock_held` that a client of the destination still holds a
- * lock with the name of a mirrored key, and the others that a node has yet to learn of the upgrade to level 6.
+ * lock with the name of a mirrored key, `quota_exceeded` that an operator has to make room at the destination, and the
+ * others that a node has yet to learn of the upgrade to level 6.
  */
 const TEMPORARY_REJECTIONS = [
   'not_found',
   'cursor_expired',
   'lock_held',
+  'quota_exceeded',
   'read_only',
   'log_protected',
   'upgrade_required',

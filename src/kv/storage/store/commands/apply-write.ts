@@ -9,7 +9,8 @@ import { acquire, releaseKey, withdraw } from './lock-commands.ts';
 import { put } from './put.ts';
 import { splice } from './splice.ts';
 import { touch } from './touch.ts';
-import type { KeyAccess, WriteDefinition } from './write.ts';
+import type { WriteDefinition } from './write.ts';
+import type { KeyAccess } from './key-handle.ts';
 
 export const WRITES: Record<WriteCommand['kind'], WriteDefinition<WriteCommand>> = {
   put,

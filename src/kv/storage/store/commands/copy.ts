@@ -21,7 +21,8 @@ import {
 import { quotedKey } from '../../../api/text/key-json.ts';
 import { storePosition } from './append.ts';
 import { logProtected, refuseAsCounter } from './log-protection.ts';
-import { defineWrite, expiryTime, type KeyAccess } from './write.ts';
+import { defineWrite, expiryTime } from './write.ts';
+import type { KeyAccess } from './key-handle.ts';
 
 const stampOf = (record: KvRecord | null) => record?.stamp ?? UNTIMED;
 

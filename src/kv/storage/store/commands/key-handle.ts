@@ -24,6 +24,15 @@ import { keySubject } from '../state/change-table.ts';
 import { isDue, peekRecord, putRecord, readRecord, removeRecord } from '../state/record-table.ts';
 import type { StoreState } from '../state/store-state.ts';
 
+/** What a write may do to its key. */
+export interface KeyAccess
+  extends Pick<KeyHandle, 'revision' | 'version' | 'lease' | 'clockMs' | 'read' | 'put' | 'putStamped' | 'delete'> {
+  /** Opens another of the keys that `keysOfOp` or `derivedKeys` returns. */
+  open(key: Uint8Array): KeyAccess;
+  /** Absent while a transaction is staged, since all of its writes will share a revision anyway. */
+  shareRevision?(revision: number): void;
+}
+
 export class KeyHandle {
   readonly clockMs: number;
   readonly #state: StoreState;

@@ -1,6 +1,6 @@
 /** Runs a write without storing anything, and keeps its changes so that they can be stored later, or dropped. */
 import type { KvRecord } from '../../../api/data/keys.ts';
-import type { KeyAccess } from './write.ts';
+import type { KeyAccess } from './key-handle.ts';
 
 /** Stores one change under a revision. */
 export type StagedChange = (revision: number) => void;

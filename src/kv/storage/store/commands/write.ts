@@ -20,18 +20,9 @@ import { decodeWrite, encodeWrite, traitsOfWrite, type WriteCodec } from '../for
 import { type StoreState, timeAfter } from '../state/store-state.ts';
 import type { CommandDefinition, Tagged } from './definition.ts';
 import { type Conflict, IdempotencyHandle, idempotencyRows } from './idempotency.ts';
-import { KeyHandle } from './key-handle.ts';
+import { type KeyAccess, KeyHandle } from './key-handle.ts';
 import { protectsLogs, refuseLogKey, stampCounter, unstampedCounterOf } from './log-protection.ts';
 import { MeasuredKey } from './measured-key.ts';
-
-/** What a write may do to its key. */
-export interface KeyAccess
-  extends Pick<KeyHandle, 'revision' | 'version' | 'lease' | 'clockMs' | 'read' | 'put' | 'putStamped' | 'delete'> {
-  /** Opens another of the keys that `keysOfOp` or `derivedKeys` returns. */
-  open(key: Uint8Array): KeyAccess;
-  /** Absent while a transaction is staged, since all of its writes will share a revision anyway. */
-  shareRevision?(revision: number): void;
-}
 
 interface WriteSpec<Command extends Tagged>
   extends WriteCodec<Command>,

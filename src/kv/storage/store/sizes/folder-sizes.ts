@@ -1,7 +1,7 @@
 /** Measures one shard's keys and bytes by folder: page by page, or from as many cells of a sample as time allows. */
 import type { EngineSnapshot, ViewableRows } from '../../../../raft/index.ts';
 import { isLastPage } from '../../../../raft/sorted-rows.ts';
-import { intersectSlots, type SlotRanges } from '../../../../shardctrl/index.ts';
+import { countSlots, SLOT_COUNT, intersectSlots, type SlotRanges } from '../../../../shardctrl/index.ts';
 import { prefixSuccessor } from '../../../api/data/key-range.ts';
 import { RESERVED_START } from '../../../api/data/reserved-keys.ts';
 import { valueLengthOf } from '../../../api/format/record-codec.ts';
@@ -14,6 +14,10 @@ import { type Cell, markedBytesOf, readingOrder, type Stratum, stratify } from '
 const READ = { limit: 1_000, maxBytes: 1024 * 1024 } as const;
 /** A page ends at about this many folders, and an estimate returns only so many. */
 const MAX_FOLDERS = 10_000;
+/** The smallest sample of all shards together, in keys. A KiB counts as a key too. A busy node takes longer for it. */
+const MIN_SAMPLE_WORK = 180_000;
+/** What the read of a cell counts as besides its contents. */
+const CELL_WORK = 100;
 /** Lets the engine's threads read some cells while the event loop counts another. */
 const CONCURRENT_CELLS = 3;
 
@@ -36,8 +40,8 @@ export interface ShardSizes {
   readonly next: string | null;
 }
 
-/** `budget`: the work should end now. `deadline`: nobody waits for it anymore. */
-export type HasTime = (until: 'budget' | 'deadline') => boolean;
+/** The work should end at `budget`, or at `extension` if its sample is too small. Nobody waits for it after `deadline`. */
+export type HasTime = (until: 'budget' | 'extension' | 'deadline') => boolean;
 
 interface Counted {
   keys: number;
@@ -111,18 +115,19 @@ function extrapolate(tally: FolderTally, strata: readonly Stratum[], read: Reado
 }
 
 /** Resolves to whether all cells were read, or to null at the deadline. */
-async function readSample(reader: Reader, strata: readonly Stratum[], hasTime: HasTime): Promise<boolean | null> {
+async function readSample(reader: Reader, strata: readonly Stratum[], minWork: number, hasTime: HasTime): Promise<boolean | null> {
   const cells = readingOrder(strata);
   const read = new Map<Cell, Counted>();
   const queue = cells.values();
+  let work = 0;
   const readCells = async (): Promise<boolean> => {
     for (const cell of queue) {
       const counted = await reader.read(cell, () => hasTime('deadline'));
       if (counted.next !== null) return false;
       read.set(cell, counted);
+      work += CELL_WORK + counted.keys + counted.bytes / 1_024;
       // The first cells are one of each stratum. Without them, whole folders would be missing.
-      if (read.size >= strata.length && !hasTime('budget')) break;
-      if (!hasTime('deadline')) return false;
+      if (!hasTime(read.size >= strata.length && work >= minWork ? 'budget' : 'extension')) break;
     }
     return true;
   };
@@ -159,7 +164,7 @@ export async function folderSizes(
     const isComplete = await readSample(
       reader,
       stratify(named, request.delimiter.toString('latin1'), request.depth),
-      hasTime,
+      (MIN_SAMPLE_WORK * countSlots(served)) / SLOT_COUNT, hasTime,
     );
     if (isComplete === null) return null;
     const folders = [...sizes.values()].sort((a, b) => b.bytes - a.bytes).slice(0, MAX_FOLDERS);

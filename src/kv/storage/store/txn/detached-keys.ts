@@ -4,7 +4,7 @@ import type { KvRecord } from '../../../api/data/keys.ts';
 import { isReserved } from '../../../api/data/reserved-keys.ts';
 import type { LogStamp } from '../../../api/format/log-stamp.ts';
 import type { ValueSource } from '../../../api/format/record-codec.ts';
-import type { KeyAccess } from '../commands/write.ts';
+import type { KeyAccess } from '../commands/key-handle.ts';
 import { lockName } from '../format/txn-keys.ts';
 
 /** By `LockKey.name`. Null for a missing key. */

@@ -14,7 +14,8 @@ import { applyWrite, WRITES } from '../commands/apply-write.ts';
 import { type Conflict, IdempotencyHandle, idempotencyRows } from '../commands/idempotency.ts';
 import { KeyHandle } from '../commands/key-handle.ts';
 import { type StagedChange, StagedKey } from '../commands/staged-key.ts';
-import { type KeyAccess, protectsLocks } from '../commands/write.ts';
+import { protectsLocks } from '../commands/write.ts';
+import type { KeyAccess } from '../commands/key-handle.ts';
 import { nameRange } from '../format/lock-ranges.ts';
 import {
   appendsOf,

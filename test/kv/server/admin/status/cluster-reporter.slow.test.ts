@@ -71,6 +71,7 @@ async function bytesFor(controller: MemoryController): Promise<number> {
     automation: () => ({ obstacles: [], irreplaceable: new Map() }),
     outages: { locks: { all: [], ranges: [] } },
     diskSpace: { isNearlyFull: () => false, acceptsWrites: () => true },
+    quotaUsage: { quotas: [] },
     controllerNodes: () => ['n1'],
   } as unknown as AdminContext);
   const view = await reporter.report(controller.map, 1_000);
