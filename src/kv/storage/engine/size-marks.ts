@@ -3,11 +3,12 @@
  * it to 4 KiB before compression, so blocks measure data however well it compresses. Only a block with a large value
  * is larger, and its header tells by how much.
  */
-import { countWhile } from '../../../raft/sorted-rows.ts';
+
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ByteReader } from '../../../raft/byte-reader.ts';
 import type { EngineRange, SizeMark } from '../../../raft/index.ts';
+import { countWhile } from '../../../raft/sorted-rows.ts';
 import type { LiveTable } from './level-binding.ts';
 import { readAt } from './recovery/manifest.ts';
 import {

@@ -11,9 +11,9 @@ import { withFork } from '../../../api/data/log-forks.ts';
 import { entryKey, logNameFault } from '../../../api/data/log-keys.ts';
 import { type LogStamp, lastPositionOf } from '../../../api/format/log-stamp.ts';
 import { storeCount } from './incr.ts';
+import type { KeyAccess } from './key-handle.ts';
 import { refuseAsCounter } from './log-protection.ts';
 import { defineWrite, expiryTime } from './write.ts';
-import type { KeyAccess } from './key-handle.ts';
 
 const TIME_AT = 4;
 const HAS_TIME = 0x8000;

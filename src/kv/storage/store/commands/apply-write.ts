@@ -5,12 +5,12 @@ import { attach } from './attach.ts';
 import { copy } from './copy.ts';
 import { deleteKey } from './delete.ts';
 import { incr } from './incr.ts';
+import type { KeyAccess } from './key-handle.ts';
 import { acquire, releaseKey, withdraw } from './lock-commands.ts';
 import { put } from './put.ts';
 import { splice } from './splice.ts';
 import { touch } from './touch.ts';
 import type { WriteDefinition } from './write.ts';
-import type { KeyAccess } from './key-handle.ts';
 
 export const WRITES: Record<WriteCommand['kind'], WriteDefinition<WriteCommand>> = {
   put,

@@ -20,9 +20,9 @@ import {
 } from '../../../api/format/log-stamp.ts';
 import { quotedKey } from '../../../api/text/key-json.ts';
 import { storePosition } from './append.ts';
+import type { KeyAccess } from './key-handle.ts';
 import { logProtected, refuseAsCounter } from './log-protection.ts';
 import { defineWrite, expiryTime } from './write.ts';
-import type { KeyAccess } from './key-handle.ts';
 
 const stampOf = (record: KvRecord | null) => record?.stamp ?? UNTIMED;
 

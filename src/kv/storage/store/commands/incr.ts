@@ -8,8 +8,8 @@ import { DecodeError } from '../../../../raft/byte-reader.ts';
 import { FIRST_LEVEL, LEVEL_5 } from '../../../../shardctrl/index.ts';
 import { type CounterBounds, isBounded, isInt64, outOfRange, parseInt64 } from '../../../api/data/counter.ts';
 import type { IncrCommand, KvRecord } from '../../../api/data/keys.ts';
-import { defineWrite, expiryTime } from './write.ts';
 import type { KeyAccess } from './key-handle.ts';
+import { defineWrite, expiryTime } from './write.ts';
 
 /** One more than the longest counter, so that a large value is rejected without decoding all of it. */
 const EXAMINED_BYTES = 21;

@@ -14,8 +14,8 @@ import { lockValue } from '../../../api/data/leases.ts';
 import { ByteWriter } from '../../../api/format/byte-writer.ts';
 import { decodeQueue, encodeQueue, FOREVER_MS, queueKey, type Waiter } from '../../../api/format/lease-codec.ts';
 import { MAX_LOCK_QUEUE_BYTES } from '../../../api/limits/cluster-limits.ts';
-import { defineWrite } from './write.ts';
 import type { KeyAccess } from './key-handle.ts';
+import { defineWrite } from './write.ts';
 
 const JSON_TYPE = 'application/json';
 const MISSING: WriteResult = { kind: 'missing' };

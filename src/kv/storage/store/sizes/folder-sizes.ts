@@ -1,7 +1,7 @@
 /** Measures one shard's keys and bytes by folder: page by page, or from as many cells of a sample as time allows. */
 import type { EngineSnapshot, ViewableRows } from '../../../../raft/index.ts';
 import { isLastPage } from '../../../../raft/sorted-rows.ts';
-import { countSlots, SLOT_COUNT, intersectSlots, type SlotRanges } from '../../../../shardctrl/index.ts';
+import { countSlots, intersectSlots, SLOT_COUNT, type SlotRanges } from '../../../../shardctrl/index.ts';
 import { prefixSuccessor } from '../../../api/data/key-range.ts';
 import { RESERVED_START } from '../../../api/data/reserved-keys.ts';
 import { valueLengthOf } from '../../../api/format/record-codec.ts';
@@ -15,7 +15,7 @@ const READ = { limit: 1_000, maxBytes: 1024 * 1024 } as const;
 /** A page ends at about this many folders, and an estimate returns only so many. */
 const MAX_FOLDERS = 10_000;
 /** The smallest sample of all shards together, in keys. A KiB counts as a key too. A busy node takes longer for it. */
-const MIN_SAMPLE_WORK = 180_000;
+const MIN_SAMPLE_WORK = 120_000;
 /** What the read of a cell counts as besides its contents. */
 const CELL_WORK = 100;
 /** Lets the engine's threads read some cells while the event loop counts another. */
@@ -115,7 +115,12 @@ function extrapolate(tally: FolderTally, strata: readonly Stratum[], read: Reado
 }
 
 /** Resolves to whether all cells were read, or to null at the deadline. */
-async function readSample(reader: Reader, strata: readonly Stratum[], minWork: number, hasTime: HasTime): Promise<boolean | null> {
+async function readSample(
+  reader: Reader,
+  strata: readonly Stratum[],
+  minWork: number,
+  hasTime: HasTime,
+): Promise<boolean | null> {
   const cells = readingOrder(strata);
   const read = new Map<Cell, Counted>();
   const queue = cells.values();
@@ -164,7 +169,8 @@ export async function folderSizes(
     const isComplete = await readSample(
       reader,
       stratify(named, request.delimiter.toString('latin1'), request.depth),
-      (MIN_SAMPLE_WORK * countSlots(served)) / SLOT_COUNT, hasTime,
+      (MIN_SAMPLE_WORK * countSlots(served)) / SLOT_COUNT,
+      hasTime,
     );
     if (isComplete === null) return null;
     const folders = [...sizes.values()].sort((a, b) => b.bytes - a.bytes).slice(0, MAX_FOLDERS);

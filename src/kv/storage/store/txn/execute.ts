@@ -12,10 +12,10 @@ import { MAX_NARROW_TXN_KEYS, MAX_TXN_STORED_BYTES } from '../../../api/limits/c
 import { entryKeysOf, entryTaken } from '../commands/append.ts';
 import { applyWrite, WRITES } from '../commands/apply-write.ts';
 import { type Conflict, IdempotencyHandle, idempotencyRows } from '../commands/idempotency.ts';
+import type { KeyAccess } from '../commands/key-handle.ts';
 import { KeyHandle } from '../commands/key-handle.ts';
 import { type StagedChange, StagedKey } from '../commands/staged-key.ts';
 import { protectsLocks } from '../commands/write.ts';
-import type { KeyAccess } from '../commands/key-handle.ts';
 import { nameRange } from '../format/lock-ranges.ts';
 import {
   appendsOf,
