@@ -132,7 +132,8 @@ async function readSample(
       read.set(cell, counted);
       work += CELL_WORK + counted.keys + counted.bytes / 1_024;
       // The first cells are one of each stratum. Without them, whole folders would be missing.
-      if (!hasTime(read.size >= strata.length && work >= minWork ? 'budget' : 'extension')) break;
+      if (read.size >= strata.length && !hasTime(work >= minWork ? 'budget' : 'extension')) break;
+      if (!hasTime('deadline')) return false;
     }
     return true;
   };
