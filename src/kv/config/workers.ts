@@ -21,6 +21,7 @@ interface WorkerSettings {
   readonly listen: { readonly http: string; readonly peer: string; readonly redis?: string };
   readonly advertise: { readonly peer: string };
   readonly bootstrap: InitialNodes | null;
+  readonly limits: { readonly watchers: number };
   readonly memoryBytes?: number | undefined;
 }
 
@@ -35,12 +36,15 @@ export const initialShardsOf = ({ nodes, shards }: InitialNodes, workers: number
 
 /** Returns why the node cannot have this many workers, or null. */
 export function checkWorkers(config: WorkerSettings, workers: number): string | null {
-  const { id, listen, advertise, bootstrap, memoryBytes = Number.POSITIVE_INFINITY } = config;
+  const { id, listen, advertise, bootstrap, limits, memoryBytes = Number.POSITIVE_INFINITY } = config;
   if (workers === 1) return null;
   if (memoryBytes < workers * MIN_WORKER_BYTES) {
     const [needed, present] = [workers * MIN_WORKER_BYTES, memoryBytes].map((bytes) => Math.floor(bytes / MIB));
     return `workers: ${workers} need at least ${needed}MiB of memory, but the node has ${present}MiB`;
   }
+  // A client cannot choose its worker, so one without a share would reject watches while the node has none.
+  if (limits.watchers > 0 && limits.watchers < workers)
+    return `limits.watchers: ${workers} workers divide it, so it must be 0 or at least ${workers}`;
   const peers = Object.entries(bootstrap?.nodes ?? {}).filter(([node]) => node !== id);
   return (
     checkPorts('listen.peer', listen.peer, workers, [

@@ -140,6 +140,7 @@ export class AdminServices {
       commonSettings: dependencies.commonSettings,
       secretBytes: ports.secretBytes,
       valueBytes: setup.valueBytes,
+      workers: setup.workers ?? 1,
       kv: keys.kv,
       quotaUsage: keys.quotaUsage,
       folderSizes: keys.folderSizes,

@@ -226,7 +226,10 @@ async function openNode(
       busyMs: systemBusyMs,
       cpuMs,
       syncDurations,
-      resourceUse: () => resources.read(),
+      resourceUse: () => ({
+        ...resources.read(),
+        ...(budget.resources.workers !== undefined && { memory_share_bytes: budget.memoryBytes }),
+      }),
       diskSpace: () => disk.space,
       nearlyFull: () => reserve.isSpent || isNearlyFull(disk.space),
       certificateExpiresMs: () => tls?.expiresMs,

@@ -19,7 +19,7 @@ export class WatchServices {
   readonly history: HistoryClient;
   readonly service: WatchService;
 
-  constructor(context: NodeContext, { raft, watch, maxWatchers, budget }: NodeSetup) {
+  constructor(context: NodeContext, { raft, watch, maxWatchers, budget, workers = 1 }: NodeSetup) {
     const { self, clock, host, engines, maps, clusterClock, diskGuard, health, isDown } = context;
     const nowMs = (): number => clusterClock.nowMs();
     // Cached per map, because every shard asks several times a second.
@@ -66,6 +66,7 @@ export class WatchServices {
       progressLagMs,
       settings: watch,
       maxWatchers,
+      workers,
       maxStreams,
     });
     health.onPoll(() => this.service.endInterrupted());

@@ -2,6 +2,7 @@
  * Locks the log directory against other processes. Only a kernel lock is released on a crash and immune to pid reuse.
  * Node has no API for one, so this opens an empty LevelDB database, which takes an fcntl lock.
  */
+import { readFileSync, statSync } from 'node:fs';
 import { mkdtempDisposable, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -64,7 +65,24 @@ function throwIfLocked(directory: string, error: unknown): void {
   const { cause } = error as { cause?: { code?: unknown } };
   const code = cause?.code ?? (error as { code?: unknown }).code;
   if (code !== 'LEVEL_LOCKED') return;
-  throw new LogLockedError(`the log in ${directory} is in use by another process (${causeOf(error)})`);
+  const pid = holderOf(join(directory, 'lock', 'LOCK'));
+  const detail = pid === undefined ? causeOf(error) : `pid ${pid}`;
+  throw new LogLockedError(`the log in ${directory} is in use by another process (${detail})`);
+}
+
+/**
+ * The process that has locked the file, if Linux shows it. Only the inode is compared, because some file systems report
+ * another device in `stat` than in the table of locks.
+ */
+function holderOf(file: string): string | undefined {
+  try {
+    const { ino } = statSync(file, { bigint: true });
+    const line = new RegExp(`^\\d+: POSIX +ADVISORY +WRITE +([1-9]\\d*) +\\w+:\\w+:${ino} `, 'gm');
+    const holders = [...readFileSync('/proc/locks', 'utf8').matchAll(line)];
+    return holders.length === 1 ? holders[0]![1] : undefined;
+  } catch {
+    return undefined;
+  }
 }
 
 const causeOf = (error: unknown): string => {

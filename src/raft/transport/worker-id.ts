@@ -31,6 +31,10 @@ export function namesOfWorkers(ids: readonly string[], all: readonly string[]): 
   return [...new Set(ids.map((id) => (partial.has(nodeOfWorker(id)) ? workerNameOf(id) : nodeOfWorker(id))))];
 }
 
+/** Names one worker for operators: by its node if what is said of it also holds for the node's other workers in `all`. */
+export const nameOfWorker = (id: string, all: readonly string[], holdsFor: (other: string) => boolean): string =>
+  all.every((other) => other === id || !inSameNode(other, id) || holdsFor(other)) ? nodeOfWorker(id) : workerNameOf(id);
+
 /** True if `name`, as `namesOfWorkers` writes it, stands for the worker or its node. */
 export const namesWorker = (name: string, id: string): boolean =>
   name === nodeOfWorker(id) || name === workerNameOf(id);

@@ -1,6 +1,7 @@
 /** Chooses the changes that spread replicas over hosts, zones and nodes, and preferred leaders over nodes. */
 
 import type { GroupId, NodeId } from '../../raft/index.ts';
+import { nodeOfWorker } from '../../raft/transport/worker-id.ts';
 import { LeaderLoad } from '../model/leader-load.ts';
 import { MAX_REPLICAS } from '../model/limits.ts';
 import type { MemberProposal } from '../model/member-change.ts';
@@ -94,7 +95,11 @@ export function nextSpreadMove(view: PlacementView, limits: MoveLimits): MemberP
   const unavailable = map.nodes.flatMap(({ id }) => (isAvailable(view, id) ? [] : id)).join();
   const even = evenMaps.get(map);
   if (even?.unavailable === unavailable && even.capacity === headroom?.capacity) return null;
-  for (const moves of [colocationMoves(view), balancingMoves(view, limits)]) {
+  for (const moves of [
+    colocationMoves(view),
+    balancingMoves(view, limits, 'workers'),
+    balancingMoves(view, limits, 'nodes'),
+  ]) {
     let isDue = false;
     for (const move of moves) {
       if (limits.mayStart(move)) return move;
@@ -167,22 +172,40 @@ function isolatingMove(
 }
 
 /**
- * The moves between nodes whose replica counts differ by at least two: to the emptiest nodes that can take a replica,
- * from the fullest that can give them one.
+ * The moves that even out replica counts: to the emptiest workers that can take a replica, from the fullest that can give
+ * them one.
+ *
+ * Among `workers`, the counts must differ by at least two. That alone can leave a node empty while every worker of the
+ * others has one replica. Among `nodes`, a difference of one is therefore enough, if the source's node still has more
+ * replicas per worker afterwards than the destination's node had before. Such a move leaves the workers no less even, and
+ * lowers the sum of replicas * (replicas - 1) / workers over the nodes, so the moves end.
  */
-function* balancingMoves(view: PlacementView, limits: MoveLimits): Generator<MemberProposal> {
+function* balancingMoves(
+  view: PlacementView,
+  limits: MoveLimits,
+  among: 'workers' | 'nodes',
+): Generator<MemberProposal> {
   const { map, headroom } = view;
   const load = replicaCounts(map);
-  const by = (a: NodeEntry, b: NodeEntry): number => load.get(a.id)! - load.get(b.id)! || compareNodeIds(a.id, b.id);
+  const totals = nodeTotals(map);
+  if (among === 'nodes' && totals.values().every(({ workers }) => workers === 1)) return;
+  const perWorker = ({ id }: NodeEntry, change = 0): number => {
+    const { replicas, workers } = totals.get(nodeOfWorker(id))!;
+    return (replicas + change) / workers;
+  };
+  const nameOf = ({ id }: NodeEntry): string => (among === 'nodes' ? nodeOfWorker(id) : id);
+  const by = (a: NodeEntry, b: NodeEntry): number =>
+    load.get(a.id)! - load.get(b.id)! || perWorker(a) - perWorker(b) || compareNodeIds(a.id, b.id);
   const nodes = activeNodes(map).toSorted(by);
   const byId = new Map(map.nodes.map((node) => [node.id, node]));
   const shardsOn = shardsByAge(map);
   let toMax = Number.POSITIVE_INFINITY;
   for (const to of nodes.filter(({ id }) => isAvailable(view, id))) {
     if (load.get(to.id)! > toMax) return;
-    let fromMin = load.get(to.id)! + 2;
+    let fromMin = load.get(to.id)! + (among === 'workers' ? 2 : 1);
     donors: for (const from of nodes.toReversed()) {
       if (load.get(from.id)! < fromMin) break;
+      if (among === 'nodes' && perWorker(from, -1) <= perWorker(to)) continue;
       // Even counts are not worth filling a small disk from a large one. The destination must keep the space to double its
       // data, or as much of it as the source has.
       const margin = Math.min(1, headroom?.marginOf(from.id) ?? 1);
@@ -197,12 +220,24 @@ function* balancingMoves(view: PlacementView, limits: MoveLimits): Generator<Mem
           group: shard.id,
           add: [to.id],
           remove: [from.id],
-          cause: `${to.id} has fewer replicas than ${from.id}`,
+          cause: `${nameOf(to)} has fewer replicas than ${nameOf(from)}`,
         };
         if (!limits.mayReceive(to.id)) break donors;
       }
     }
   }
+}
+
+/** By node, the number of its workers that are not being drained, and of their replicas. */
+function nodeTotals(map: ShardMap): Map<NodeId, { workers: number; replicas: number }> {
+  const load = replicaCounts(map);
+  const totals = new Map<NodeId, { workers: number; replicas: number }>();
+  for (const { id } of activeNodes(map)) {
+    const total = totals.getOrInsert(nodeOfWorker(id), { workers: 0, replicas: 0 });
+    total.workers++;
+    total.replicas += load.get(id)!;
+  }
+  return totals;
 }
 
 /** The shards on each node. The oldest replica comes first, since an operator may have placed a recent one deliberately. */

@@ -4,7 +4,7 @@
  */
 
 import type { GroupId, NodeId } from '../../raft/index.ts';
-import { inSameNode } from '../../raft/transport/worker-id.ts';
+import { inSameNode, nameOfWorker } from '../../raft/transport/worker-id.ts';
 import type { MemberChange } from '../model/member-change.ts';
 import {
   CONTROLLER_GROUP,
@@ -58,8 +58,13 @@ export function stopRisk(view: StopView, group: GroupId): string | null {
   const voters = voterSets(view, group).find((set) => !hasConnectedMajority(set, set.filter(counts), view.linked));
   if (voters === undefined) return null;
   const faulty = voters.filter((node) => !inSameNode(node, view.node) && !counts(node));
-  const links = missingLinks(voters.filter(counts), view.linked).map(([a, b]) => `${a} has no link to ${b}`);
-  const causes = [...faulty.map((node) => `${node} is ${view.faultOf(node, group)}`), ...links].join(', ');
+  const ids = view.map.nodes.map(({ id }) => id);
+  const nameOf = (node: NodeId): string =>
+    nameOfWorker(node, ids, (other) => !counts(node) && view.faultOf(other, group) === view.faultOf(node, group));
+  const links = missingLinks(voters.filter(counts), view.linked).map(
+    ([a, b]) => `${nameOf(a)} has no link to ${nameOf(b)}`,
+  );
+  const causes = [...faulty.map((node) => `${nameOf(node)} is ${view.faultOf(node, group)}`), ...links].join(', ');
   return `${groupName(group)} has no majority without ${view.node}: ${causes || `it has only ${voters.length} members`}`;
 }
 

@@ -1,6 +1,7 @@
 /** Simulated nodes with several workers. Each worker is a machine, and the tests start and stop them as a supervisor would. */
 
 import { expect, it } from 'vitest';
+import { missingReplicaLines } from '../../../src/kv/api/telemetry/cluster-status.ts';
 import { nodeOfWorker, nodesOfWorkers, workerIdOf, workerNumberOf } from '../../../src/raft/transport/worker-id.ts';
 import { groupsOf, nodesOf, type ShardMap } from '../../../src/shardctrl/index.ts';
 import { errorOf, get, SimCluster, unwrap } from '../../support/sim-cluster.ts';
@@ -112,6 +113,52 @@ it('moves replicas to new workers and back, and suggests the shards that use the
   await cluster.untilSettled();
   expect(await sim.value('n3', 'k')).toBe('v');
   expect(sim.errors).toEqual([]);
+  expect(sim.warnings.filter((warning) => warning.includes('was removed'))).toEqual([]);
+});
+
+it('reports a worker that its node is set to have, but that does not join', async () => {
+  const cluster = await WorkerCluster.start(3, 1, 1);
+  const { sim } = cluster;
+  sim.kill('n2');
+  sim.machine('n2').workers = 2;
+  await sim.start('n2');
+  await sim.scheduler.runFor(5_000);
+  for (const at of ['n1', 'n2']) {
+    const { findings, nodes } = await cluster.status(at);
+    expect(findings).toMatchObject([{ code: 'node_down', message: 'n2@2 has not joined: see the log of n2' }]);
+    expect(nodes[1]).toMatchObject({ state: 'degraded', workers: [{ state: 'healthy' }, { state: 'down' }] });
+  }
+});
+
+it('names a worker that is down alone, and its node once all of its workers are', async () => {
+  const cluster = await WorkerCluster.start(3, 2, 2);
+  const { sim } = cluster;
+  const reports = async (): Promise<string[]> => {
+    await sim.scheduler.runFor(12_000);
+    const { reasons } = unwrap(await sim.settle(sim.node('n3').admin.okToStop({ id: 'n2' }, 5_000)));
+    return [reasons[0]!.detail.split(': ')[1]!, missingReplicaLines(await cluster.status('n3'))[0]!.split(/[:;] /)[1]!];
+  };
+  sim.kill('n1');
+  expect(await reports()).toEqual(['n1@1 is unreachable', 'n1@1 down']);
+  expect(sim.warnings).toContain('n3: peer n1@1 is unreachable');
+  sim.kill('n1@2');
+  expect(await reports()).toEqual(['n1 is unreachable', 'n1 down']);
+});
+
+it('gives a worker time to start before it warns, and recommends replacing its node if it has lost its data', async () => {
+  const cluster = await WorkerCluster.start(3, 2, 2);
+  const { sim } = cluster;
+  cluster.kill('n1');
+  await sim.start('n1');
+  await sim.scheduler.runFor(5_000);
+  expect(sim.warnings).not.toContain('n1: peer n1@2 is unreachable');
+  await sim.scheduler.runFor(15_000);
+  expect(sim.warnings).toContain('n1: peer n1@2 is unreachable');
+
+  sim.wipe('n1@2', 'everything');
+  await sim.start('n1@2');
+  await sim.until(() => sim.errors.some((error) => error.includes('nodes replace')), 'the advice');
+  expect(sim.errors.join()).toContain("run 'quorate nodes replace n1'");
 });
 
 it('rebuilds no replica of a lost node on the workers of the others', { tags: 'slow' }, async () => {

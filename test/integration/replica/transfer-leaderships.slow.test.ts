@@ -16,6 +16,17 @@ it('does not return a leadership to a node that has announced its stop', async (
   expect(cluster.leaderOf(1)).not.toBe(preferred);
 });
 
+it('does not pass leaderships back and forth while all nodes stop', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
+  // A node goes on transferring while it leads any group, so two nodes must lead different ones.
+  for (const group of [1, 2, 3]) await cluster.chooseLeader(group, `n${group}`);
+  const termOf = (): number => cluster.replica('n1', 1).term;
+  const before = termOf();
+  await cluster.settle(Promise.all(cluster.nodes.map((node) => node.prepareStop(5_000))));
+  await cluster.settle(Promise.all(cluster.nodes.map((node) => node.transferLeaderships())));
+  expect(termOf() - before).toBeLessThanOrEqual(3);
+});
+
 it.each([
   ['solo commits', useSoloCommits],
   ['shared commits', () => {}],

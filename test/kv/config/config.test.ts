@@ -255,8 +255,9 @@ describe('workers', () => {
     [`${NODE}memory: 700MiB`, 'workers: 3 need at least 768MiB of memory, but the node has 700MiB'],
     [`${NODE}listen: { peer: "127.0.0.1:6999" }`, 'need the ports 6999 to 7001, but listen.http is 127.0.0.1:7001'],
     [`${NODE}listen: { peer: "127.0.0.1:65534" }`, 'the highest port is 65535'],
+    [`${NODE}limits: { watchers: 2 }`, 'limits.watchers: 3 workers divide it, so it must be 0 or at least 3'],
     [EXAMPLE, 'but bootstrap.nodes.n2 is 127.0.0.1:7102'],
-  ])('must fit into the memory and the ports: %#', (text, error) => {
+  ])('must fit into the memory, the ports and the limits: %#', (text, error) => {
     expect(errorOf(text, { QUORATE_WORKERS: '3' })).toContain(error);
   });
 

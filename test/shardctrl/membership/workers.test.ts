@@ -1,11 +1,13 @@
 /** The controller's rules for nodes with several workers. */
 
 import { describe, expect, it } from 'vitest';
-import { nodesOfWorkers, workerIdOf } from '../../../src/raft/transport/worker-id.ts';
-import { LEVEL_6, nodesOf, type ShardMap, workerCountCommands } from '../../../src/shardctrl/index.ts';
+import { nodeOfWorker, nodesOfWorkers, workerIdOf } from '../../../src/raft/transport/worker-id.ts';
+import { SeededRandom } from '../../../src/seeded-random.ts';
+import { LEVEL_6, NO_LIMITS, nodesOf, type ShardMap, workerCountCommands } from '../../../src/shardctrl/index.ts';
 import { type Capacity, Headroom } from '../../../src/shardctrl/membership/headroom.ts';
 import { ObstacleTracker } from '../../../src/shardctrl/membership/obstacles.ts';
 import { rebuildView } from '../../../src/shardctrl/membership/rebuild.ts';
+import { nextSpreadMove } from '../../../src/shardctrl/membership/spreading.ts';
 import { mapOf } from '../support/map-of.ts';
 import { MemoryController, nodeOf } from '../support/memory-controller.ts';
 
@@ -49,6 +51,66 @@ describe('placement', () => {
     for (const remove of [[], ['n2']])
       expect(change(remove)).toMatchObject({ kind: 'plan_impossible', missing: 'n1 is already a member of s1' });
     expect(change(['n1'])).toMatchObject({ kind: 'change_started' });
+  });
+
+  it('names the node if the member itself is added again', async () => {
+    const controller = await clusterOf(3, 2, 2);
+    expect(controller.apply({ kind: 'change_members', group: 2, add: ['n1@2'], remove: [], cause: 'test' })).toEqual({
+      kind: 'plan_impossible',
+      missing: 'n1 is already a member of s2',
+    });
+  });
+});
+
+describe('spreading', () => {
+  /** Returns each node's number of replicas once no move is left. */
+  function spread(ids: readonly string[], start: readonly (readonly string[])[]): number[] {
+    const shards = [...start];
+    const controller = nodesOfWorkers(ids).slice(0, 3);
+    for (let moves = 0; ; moves++) {
+      expect(moves).toBeLessThan(100);
+      const move = nextSpreadMove({ map: mapOf(ids, shards, { controller }), healthy: () => true }, NO_LIMITS);
+      if (move === null) break;
+      shards[move.group - 1] = shards[move.group - 1]!.map((id) => (id === move.remove[0] ? move.add[0]! : id));
+    }
+    return nodesOfWorkers(ids).map((node) => shards.flat().filter((id) => nodeOfWorker(id) === node).length);
+  }
+
+  it('gives an empty node its share although no worker has two replicas', () => {
+    const shards = [
+      ['n1', 'n2'],
+      ['n1@2', 'n2@2'],
+    ];
+    expect(spread(workerIds(3, 2), shards).sort()).toEqual([1, 1, 2]);
+  });
+
+  it('gives a node with more workers more replicas, but leaves no node empty for that', () => {
+    const ids = [...workerIds(1, 4), 'n2', 'n2@2', 'n3', 'n3@2', 'n4'];
+    const shards = [
+      ['n1', 'n2'],
+      ['n2@2', 'n3'],
+      ['n3@2', 'n1@2'],
+    ];
+    expect(spread(ids, shards)).toEqual([2, expect.any(Number), expect.any(Number), 1]);
+    expect(
+      spread(ids, [
+        ['n2', 'n3'],
+        ['n2@2', 'n3@2'],
+        ['n4', 'n1'],
+      ]),
+    ).toEqual([2, expect.any(Number), expect.any(Number), 1]);
+  });
+
+  it('ends whatever the numbers of workers, and leaves no node empty beside one with two replicas', () => {
+    const random = new SeededRandom(1);
+    for (let round = 0; round < 200; round++) {
+      const nodes = workerIds(random.int(3, 6), 1).map((node) =>
+        Array.from({ length: random.int(1, 4) }, (_, i) => workerIdOf(node, i + 1)),
+      );
+      const shards = Array.from({ length: random.int(1, 8) }, () => nodes.slice(0, 2).map((ids) => random.pick(ids)));
+      const counts = spread(nodes.flat(), shards);
+      expect(counts.includes(0) && Math.max(...counts) > 1, String(counts)).toBe(false);
+    }
   });
 });
 

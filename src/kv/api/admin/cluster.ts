@@ -22,6 +22,7 @@ export const problemCause = z.enum([
   'no_leader',
   'lagging',
   'slow',
+  'supervisor_stalled',
 ]);
 
 const problem = component('NodeProblem', {
@@ -84,6 +85,7 @@ const shard = component('Shard', {
 const missingReplica = component('MissingReplica', {
   group: z.string().describe('A shard id, or "controller"'),
   node: z.string(),
+  worker: workerNumber,
   since: timestamp,
   state: z.enum(['rebuilding', 'waiting', 'blocked']),
   reason: z.string(),

@@ -37,7 +37,7 @@ export const nodeStats = z.object({
   memory: z
     .object({
       used_bytes: z.number().describe('Resident memory of the process, on Linux without mapped files'),
-      limit_bytes: z.number(),
+      limit_bytes: z.number().describe("For a worker, its share of the node's limit"),
       limit_source: z.enum(['setting', 'container', 'host']).describe('Whichever has the lowest limit'),
     })
     .exactOptional(),
@@ -53,6 +53,13 @@ export const nodeStats = z.object({
     low: z.boolean().describe('True if the node has too little space for new data'),
   }),
 });
+
+/** What the members send each other. The API shows the share as the worker's `limit_bytes`. */
+export const workerStats = nodeStats.extend({
+  /** Present if the node divides its memory among several workers. */
+  memory_share_bytes: z.number().exactOptional(),
+});
+export type WorkerStats = Infer<typeof workerStats>;
 
 const nodeAndWorkers = nodeStats.extend({
   workers: z.array(nodeStats).exactOptional().describe('Those that responded, if the node has several'),

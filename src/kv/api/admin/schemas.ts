@@ -1,5 +1,6 @@
 /** Schemas and schema helpers shared by the route declarations. */
 import * as z from 'zod';
+import { nodeOfWorker } from '../../../raft/transport/worker-id.ts';
 import { MAX_KEY_CHARS, NODE_ID, NODE_OR_WORKER } from '../limits/cluster-limits.ts';
 import { memoize } from '../memoize.ts';
 
@@ -39,7 +40,12 @@ export function boundedArray<Item extends z.ZodType>(item: Item, max = Number.PO
   }, array);
 }
 
-export const nodeId = z.string().regex(NODE_ID, 'must be a node id such as "n1"');
+export const nodeId = z.string().regex(NODE_ID, {
+  error: ({ input = '' }) =>
+    NODE_OR_WORKER.test(input)
+      ? `must be a node id: ${input} is a worker, so use its node "${nodeOfWorker(input)}"`
+      : 'must be a node id such as "n1"',
+});
 export const nodeIds = boundedArray(nodeId, 64);
 export const nodeOrWorker = z
   .string()

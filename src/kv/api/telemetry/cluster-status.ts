@@ -27,7 +27,12 @@ export const abridged = (findings: readonly Finding[]): Finding[] =>
   });
 
 /** Describes the missing replicas with a line per reason, or per state if there are many, as when a zone is rebuilt. */
-export function missingReplicaLines({ missing_replicas: missing }: ClusterView, { withTime = false } = {}): string[] {
+export function missingReplicaLines(view: ClusterView, { withTime = false } = {}): string[] {
+  const isDown = (node: string): boolean => view.nodes.find(({ id }) => id === node)?.state === 'down';
+  const missing = view.missing_replicas.map((replica) => {
+    const { node, worker } = replica;
+    return worker === undefined || isDown(node) ? replica : { ...replica, node: `${node}@${worker}` };
+  });
   const by = new Set(missing.map(({ reason }) => reason)).size > MAX_FINDINGS_PER_CODE ? 'state' : 'reason';
   return [...new Set(missing.map((replica) => replica[by]))].map((text) => {
     const alike = missing.filter((replica) => replica[by] === text);

@@ -249,7 +249,7 @@ export class ProcessCluster {
   async kill(node: LocalNode, signal: NodeJS.Signals = 'SIGKILL'): Promise<number | null> {
     const gone = this.whenExited(node);
     node.process?.kill(signal);
-    // They end by themselves, unless they are paused. Their ports and files must be free before the node starts again.
+    // Without `setpriv`, a paused worker would not end by itself. Their ports and files must be free before the node starts again.
     const workers = signal === 'SIGKILL' && node.process !== null ? [...this.workerPids(node).values()] : [];
     for (const pid of workers) signalProcess(pid, signal);
     while (!workers.every(hasEnded)) await sleep(EXIT_POLL_MS);

@@ -62,13 +62,16 @@ export class SupervisedProcess {
   }
 
   /** Requests a graceful shutdown, and kills the process after `graceMs`. */
-  async stop(graceMs: number): Promise<void> {
+  async stop(graceMs: number, onKill?: (pid: number | undefined) => void): Promise<void> {
     this.#isStopping = true;
     clearTimeout(this.#timer);
     const child = this.#child;
     if (child === null) return;
     this.#options.requestStop(child);
-    const killer = setTimeout(() => child.kill('SIGKILL'), graceMs);
+    const killer = setTimeout(() => {
+      onKill?.(child.pid);
+      child.kill('SIGKILL');
+    }, graceMs);
     await this.#exited;
     clearTimeout(killer);
   }

@@ -10,7 +10,7 @@ process.prependListener('disconnect', killProcess);
 // A worker must keep running when its output cannot be written, for example on a full disk.
 for (const stream of [process.stdout, process.stderr]) stream.on('error', () => undefined);
 
-const link = await SupervisorLink.connect(process);
+const link = await SupervisorLink.connect(process).catch(() => process.exit(1));
 // A terminal or a service manager signals all processes of the node. Only the supervisor can tell that from a single one.
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => void link.channel.call('signalled'));
 await runNode(link.assignment.config, link);

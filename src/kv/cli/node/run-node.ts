@@ -1,6 +1,7 @@
 /** Runs a node with one worker, or one worker of a node, until it is asked to stop or a fatal error occurs. */
 
-import { isFirstWorker } from '../../../raft/transport/worker-id.ts';
+import { parseAddress } from '../../../raft/transport/address.ts';
+import { isFirstWorker, workerNameOf, workerNumberOf } from '../../../raft/transport/worker-id.ts';
 import { DiskStalledError } from '../../cluster/peers/node-health.ts';
 import type { NodeConfig } from '../../config/config.ts';
 import { containerBytes } from '../../config/resources/process-limits.ts';
@@ -17,10 +18,19 @@ import { DEV_CHILD_VARIABLE } from './runtime-flags.ts';
 import { ORPHAN_GRACE_MS, repairLimitMs, shutdownLimitMs, waitForStop } from './stop-request.ts';
 import { killProcess, startWatchdog } from './watchdog.ts';
 
+/** The peer port of a further worker appears nowhere in the configuration. */
+function peerPortNote(error: unknown, { id, listen }: NodeConfig): string {
+  const isPeerPort = error instanceof Error && 'port' in error && error.port === parseAddress(listen.peer)?.port;
+  const worker = workerNumberOf(id);
+  return isPeerPort && worker > 1 ? ` (worker ${worker} listens on the port of listen.peer plus ${worker - 1})` : '';
+}
+
 /** Exits explicitly, because an open IPC channel would keep the process alive. */
-function exitOnStartupError(error: unknown): never {
+function exitOnStartupError(error: unknown, config: NodeConfig, link: SupervisorLink | undefined): never {
   const { exitCode, line } = describeError(error);
-  info(`quorate: ${line}`);
+  const text = line + peerPortNote(error, config);
+  info(`quorate: ${link === undefined ? '' : `worker ${workerNameOf(config.id)} cannot start: `}${text}`);
+  void link?.channel.call('failed', text);
   process.exit(exitCode);
 }
 
@@ -49,7 +59,8 @@ export async function runNode(config: NodeConfig, link?: SupervisorLink): Promis
   process.on('SIGHUP', () => {});
   const stopRequested = link?.stopRequested.then(() => ({ kind: 'supervisor' }) as const) ?? waitForStop();
   // It is safe to exit during startup: no request has been acknowledged yet.
-  const started = await Promise.race([start(config, link).catch(exitOnStartupError), stopRequested.then(() => null)]);
+  const starting = start(config, link).catch((error: unknown) => exitOnStartupError(error, config, link));
+  const started = await Promise.race([starting, stopRequested.then(() => null)]);
   if (started === null) process.exit(0);
   if (isFirstWorker(config.id)) info(`node ${config.id} listening on ${started.http}`);
   limitGarbage(
@@ -70,7 +81,9 @@ export async function runNode(config: NodeConfig, link?: SupervisorLink): Promis
   ]);
   if (end.kind === 'failed') {
     // After a failed write or fsync the disk state is unknown. Skip the graceful shutdown, which would write more.
-    info(`quorate: node ${config.id} failed: ${describeError(end.error).line}`);
+    const { line } = describeError(end.error);
+    info(`quorate: ${link === undefined ? `node ${config.id}` : `worker ${workerNameOf(config.id)}`} failed: ${line}`);
+    void link?.channel.call('failed', line);
     if (end.error instanceof DiskStalledError) killProcess();
     process.exit(1);
   }

@@ -3,6 +3,7 @@ import cluster from 'node:cluster';
 import { fileURLToPath } from 'node:url';
 import type { NodeConfig } from '../../config/config.ts';
 import { createStdoutLogger } from '../../telemetry/stdout-logger.ts';
+import { launcherWithParentDeath } from './parent-death.ts';
 import { ALLOCATOR_VARIABLES, missingFlags, NODE_FLAGS } from './runtime-flags.ts';
 import { ORPHAN_GRACE_MS, repairLimitMs, shutdownLimitMs, waitForStop } from './stop-request.ts';
 import type { WorkerCounts } from './worker-counts.ts';
@@ -17,20 +18,28 @@ export async function runWorkers(config: NodeConfig, counts: WorkerCounts): Prom
   process.on('SIGHUP', () => {});
   // The other policy lets the kernel choose, which favours a few workers, and also chooses a worker that is stuck.
   cluster.schedulingPolicy = cluster.SCHED_RR;
+  const log = createStdoutLogger(config.id, config.log.level);
+  const launcher = launcherWithParentDeath();
+  // `cluster.fork` has no option for the executable. This process starts nothing else.
+  if (launcher !== null) process.execPath = launcher.path;
+  else if (process.platform === 'linux')
+    log.warn({}, 'without setpriv of util-linux, a worker that is stopped survives a SIGKILL of the node');
   cluster.setupPrimary({
     exec: fileURLToPath(WORKER),
     args: [],
-    execArgv: [...missingFlags(NODE_FLAGS), ...process.execArgv],
+    execArgv: [...(launcher?.args ?? []), ...missingFlags(NODE_FLAGS), ...process.execArgv],
     serialization: 'advanced',
     windowsHide: true,
   });
   const supervisor = new WorkerSupervisor({
     config,
     counts,
-    log: createStdoutLogger(config.id, config.log.level),
+    log,
     // A failed send, as to a worker that has just died, is no reason to end the node.
     spawn: () => cluster.fork({ ...ALLOCATOR_VARIABLES, ...process.env }).on('error', () => {}).process,
   });
+  // Covers a second signal and an uncaught error, also without the launcher.
+  process.on('exit', () => supervisor.kill());
   const stopRequested = waitForStop();
   supervisor.start();
   const reason = await Promise.race([stopRequested, supervisor.failedToStart]);

@@ -107,7 +107,7 @@ export class WorkerSupervisor {
     if (hasLeft) this.#workers.delete(worker);
     else
       this.#options.log.error(
-        { worker, cause, delay_ms: delayMs, event: 'worker_exited' },
+        { worker, cause, error: this.#workers.get(worker)!.error, delay_ms: delayMs, event: 'worker_exited' },
         'worker exited; restarting it',
       );
     this.#shareUsage(worker, new Map());
@@ -116,7 +116,7 @@ export class WorkerSupervisor {
     return !hasLeft;
   }
 
-  #callsOf(number: number): SupervisorCalls {
+  #callsOf(number: number): Omit<SupervisorCalls, 'failed'> {
     const { config, counts, log } = this.#options;
     const { wanted, highest } = counts;
     const own = (): WorkerProcess => this.#workers.get(number)!;
@@ -125,7 +125,7 @@ export class WorkerSupervisor {
         // This tells it of the watches that the others have.
         setImmediate(() => this.#shareUsage(0, new Map()));
         return {
-          config: workerConfig(withShareOfLimits(config, wanted), number),
+          config: workerConfig(withShareOfLimits(config, number, wanted), number),
           workers: wanted,
           // The workers that stay need their whole shares for the replicas that they take over.
           memoryDivisor: number <= wanted ? wanted : highest,
@@ -151,6 +151,7 @@ export class WorkerSupervisor {
         own().watches = watches;
         this.#shareUsage(number, costsMs);
       },
+      ping: () => undefined,
       signalled: () => {
         // If this process has received the signal too, its handler runs before the end of this turn of the event loop.
         setImmediate(() => this.#phase === 'running' && this.#workers.get(number)?.channel?.call('close'));
@@ -223,6 +224,10 @@ export class WorkerSupervisor {
   /** Shuts all workers down together, and kills those that are left after `graceMs`. */
   async stop(graceMs: number): Promise<void> {
     this.#phase = 'stopping';
-    await Promise.all([...this.#workers.values()].map(({ process }) => process.stop(graceMs)));
+    await Promise.all([...this.#workers].map(([number, worker]) => worker.stop(graceMs, this.#options.log, number)));
+  }
+
+  kill(): void {
+    for (const { process } of this.#workers.values()) process.kill();
   }
 }

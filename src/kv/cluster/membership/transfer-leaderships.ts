@@ -27,10 +27,18 @@ export async function transferLeaderships(
   limitMs: number,
   hasForwardedWrites = (): boolean => false,
 ): Promise<void> {
-  const { host, clock } = options;
+  const { self, host, clock, liveness } = options;
   const startMs = clock.monotonicMs();
+  // A peer that has announced its stop may serve for long, and is then a good successor. If it is shutting down too, it
+  // passes the leadership back. After the first term, only peers that stay are eligible, or the two would take turns.
+  const firstTerms = new Map<Replica, number>();
+  const isFirstTerm = (replica: Replica): boolean => firstTerms.getOrInsert(replica, replica.term) === replica.term;
+  const stays = (node: NodeId): boolean => node !== self && !liveness.isStopping(node);
+  const mayTransfer = (replica: Replica | undefined): boolean =>
+    replica?.isLeader === true &&
+    (isFirstTerm(replica) || replica.status().conf.voters.some(({ node }) => stays(node)));
   for (;;) {
-    const leading = host.groups().filter((group) => host.get(group)?.isLeader === true);
+    const leading = host.groups().filter((group) => mayTransfer(host.get(group)));
     const pending = host.groups().some((group) => hasPendingWork(host.get(group)));
     const waitedMs = clock.monotonicMs() - startMs;
     const awaitsTransfer = (leading.length > 0 || pending) && waitedMs < limitMs;
@@ -38,7 +46,7 @@ export async function transferLeaderships(
     if (!awaitsTransfer && !awaitsWrites) return;
     for (const group of leading) {
       const replica = host.get(group)!;
-      const transferee = pickTransferee(options, replica, () => true);
+      const transferee = pickTransferee(options, replica, (node) => isFirstTerm(replica) || stays(node));
       if (transferee !== null) replica.transferLeader(transferee);
     }
     await delay(clock, POLL_MS);

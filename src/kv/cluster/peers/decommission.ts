@@ -6,6 +6,7 @@
  * its files, because they may be the last copy of some data.
  */
 import type { Clock, EventSink, NodeId, PeerAddress, ReplicaHost, Timer } from '../../../raft/index.ts';
+import { isFirstWorker } from '../../../raft/transport/worker-id.ts';
 import { CONTROLLER_GROUP, type NodeEntry, type ShardMap, shardName } from '../../../shardctrl/index.ts';
 import { delay } from '../rpc/waiting.ts';
 import type { FenceKind } from './fences.ts';
@@ -71,8 +72,11 @@ export class Decommission {
         ? 'It holds no replica and can be stopped'
         : `Its replicas of ${held.join(', ')} stay on disk until its data_dir is deleted`;
     const how = kind === 'replaced' ? 'replaced in' : 'removed from';
-    this.#reason = `${self} was ${how} this cluster and no longer serves requests. ${files}; ${WAY_BACK[kind]}`;
-    event('warn', this.#reason, {});
+    // Its node stops a further worker and deletes the files, so the operator has nothing to do.
+    const isRoutine = kind === 'drained' && !isFirstWorker(self);
+    const advice = isRoutine ? 'It was drained, and its node stops it' : `${files}; ${WAY_BACK[kind]}`;
+    this.#reason = `${self} was ${how} this cluster and no longer serves requests. ${advice}`;
+    event(isRoutine ? 'info' : 'warn', this.#reason, {});
     // A replaced node may still form a majority with other lost nodes, so its requests must not complete.
     this.#disconnect(this.#reason, kind === 'replaced' ? 0 : GRACE_PERIOD_MS).catch(failed);
     this.#scheduleAnnouncement();

@@ -69,6 +69,12 @@ const describeSlowness = ({ resource, delayMs, peerMs }: Slowness): string =>
 
 type ReportedProblem = Pick<Problem, 'groups'> & { readonly cause: ProblemCause; readonly detail: string };
 
+const SUPERVISOR_STALLED: ReportedProblem = {
+  cause: 'supervisor_stalled',
+  groups: null,
+  detail: "the node's main process does not respond, and accepts no connections",
+};
+
 export const withDetail = (problem: Problem): ReportedProblem => ({ ...problem, detail: describeProblem(problem) });
 
 /** Ranks the members of a group as leaders and for reads. Lower is better. */
@@ -109,6 +115,8 @@ export class DiskStalledError extends Error {
 export class NodeHealth {
   readonly shortage: SpaceShortage;
   readonly slowness: SlowNodeDetector;
+  /** Set by a worker whose supervisor does not respond. */
+  isSupervisorStalled = false;
   readonly #options: NodeHealthOptions;
   readonly #unitMs: number;
   readonly #listeners: (() => void)[] = [];
@@ -162,9 +170,14 @@ export class NodeHealth {
   }
 
   /** This node's part of a heartbeat. */
-  report(): Pick<Heartbeat, 'problems' | 'leaderless' | 'delays'> {
+  report(): Pick<Heartbeat, 'problems' | 'leaderless' | 'delays' | 'supervisorStalled'> {
     const [problems, leaderless, delays] = [this.#problems, this.#leaderless, this.slowness.report];
-    return { delays, ...(problems.length > 0 && { problems }), ...(leaderless.length > 0 && { leaderless }) };
+    return {
+      delays,
+      ...(problems.length > 0 && { problems }),
+      ...(leaderless.length > 0 && { leaderless }),
+      ...(this.isSupervisorStalled && { supervisorStalled: true }),
+    };
   }
 
   /** The node's problems. Empty if it has none, or if its heartbeats do not arrive. */
@@ -180,9 +193,15 @@ export class NodeHealth {
     return this.problemsOf(node).find(({ groups }) => groups === null || groups.includes(group));
   }
 
-  /** The node's problems as operators see them. Unlike `problemsOf`, includes being slow, which costs no redundancy. */
+  /** The node's problems as operators see them. Unlike `problemsOf`, includes those that cost no redundancy. */
   reportedProblemsOf(node: NodeId): ReportedProblem[] {
     const problems = this.problemsOf(node).map(withDetail);
+    const { self, liveness } = this.#options;
+    const isStalled =
+      node === self
+        ? this.isSupervisorStalled
+        : liveness.lastHeartbeat(node)?.supervisorStalled && liveness.isHealthy(node);
+    if (isStalled) problems.push(SUPERVISOR_STALLED);
     const slow = this.#delaysOf(node)?.slow;
     return slow ? [...problems, { cause: 'slow', groups: null, detail: describeSlowness(slow) }] : problems;
   }

@@ -9,6 +9,7 @@
 import { crc32 } from 'node:zlib';
 import * as z from 'zod';
 import { type Clock, every, type GroupId, type NodeId, type Timer } from '../../../raft/index.ts';
+import { nameOfWorker } from '../../../raft/transport/worker-id.ts';
 import { nodeEntrySchema } from '../../../shardctrl/index.ts';
 import { levelDbBuild, type ProblemCause, problemCause } from '../../api/admin/cluster.ts';
 import { capacityReportSchema } from '../../config/resources/cluster-capacity.ts';
@@ -27,8 +28,8 @@ const MAX_DOWNTIME_PER_TICK_MS = 2 * HEARTBEAT_INTERVAL_MS;
 
 /** A reason why a node is degraded; see node-health.ts. */
 export interface Problem {
-  /** The cause `slow` is sent in `delays` instead. */
-  readonly cause: Exclude<ProblemCause, 'slow'>;
+  /** The other causes do not affect replication, and have fields of their own in a heartbeat. */
+  readonly cause: Exclude<ProblemCause, 'slow' | 'supervisor_stalled'>;
   /** Null if all of the node's replicas are affected. */
   readonly groups: readonly GroupId[] | null;
 }
@@ -80,11 +81,15 @@ const heartbeatSchema = z.object({
   servesClients: z.boolean().optional(),
   /** Omitted if there are none. */
   problems: z
-    .array(z.object({ cause: problemCause.exclude(['slow']), groups: z.array(z.int()).nullable() }))
+    .array(
+      z.object({ cause: problemCause.exclude(['slow', 'supervisor_stalled']), groups: z.array(z.int()).nullable() }),
+    )
     .optional(),
   /** The sender's groups whose leader it does not know. Omitted if there are none. */
   leaderless: z.array(z.int()).optional(),
   delays: delayReportSchema.optional(),
+  /** Present while the supervisor of the sender's node does not respond. */
+  supervisorStalled: z.literal(true).optional(),
   /** Omitted if there is nothing to report. */
   losses: lossReportSchema.optional(),
   throttle: throttleReportSchema.optional(),
@@ -420,8 +425,15 @@ export class NodeLiveness {
     const states = nodes.map((node) => ({ node, state: this.state(node) }));
     return states
       .filter(({ node, state }) => node !== self && state !== 'healthy')
-      .map(({ node, state }) => `${node} is ${state}`)
+      .map(({ node, state }) => `${this.nameOf(node)} is ${state}`)
       .join(', ');
+  }
+
+  /** Names a peer for operators: by its node, unless some other worker of that node differs in being healthy. */
+  nameOf(peer: NodeId): string {
+    const { self } = this.#options.rpc;
+    const isUp = (id: NodeId): boolean => id === self || this.isHealthy(id);
+    return nameOfWorker(peer, [self, ...this.#delegate.peers()], (other) => isUp(other) === isUp(peer));
   }
 
   /**

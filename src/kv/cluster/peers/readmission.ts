@@ -5,6 +5,7 @@
  * replica before it saves the cluster id: the saved id prevents another bootstrap, and lets the cluster admit the node.
  */
 import type { Clock, NodeId, ReplicaHost } from '../../../raft/index.ts';
+import { nodeOfWorker } from '../../../raft/transport/worker-id.ts';
 import { CONTROLLER_GROUP, incarnationOf, type NodeEntry } from '../../../shardctrl/index.ts';
 import type { ShardMapCache } from '../map/shard-map-cache.ts';
 import { delay } from '../rpc/waiting.ts';
@@ -25,7 +26,7 @@ interface ReadmissionOptions {
 /** Holds for either value of the setting, which only the controller's members can read. */
 export const replaceHint = (node: NodeId): string =>
   `if ${node} has lost its data, it is replaced automatically; with auto-replace off, or if ${node} was still running ` +
-  `when the new node started, run 'quorate nodes replace ${node}'; if the id is a mistake, give the new node another`;
+  `when the new node started, run 'quorate nodes replace ${nodeOfWorker(node)}'; if the id is a mistake, give the new node another`;
 
 export class Readmission {
   readonly #options: ReadmissionOptions;

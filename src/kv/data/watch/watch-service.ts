@@ -27,7 +27,9 @@ const DISPLACED: ApiError = {
 interface WatchServiceOptions extends Omit<WatcherOptions, 'feeds' | 'turnBudget' | 'refreshMap' | 'onClose'> {
   readonly controller: Pick<ControllerClient, 'map'>;
   readonly outages: ShardOutages;
+  /** This worker's share, if the node has several `workers`. */
   readonly maxWatchers: number;
+  readonly workers: number;
   /** The number of client connections that watches may currently hold. */
   readonly maxStreams: () => number;
 }
@@ -142,7 +144,7 @@ export class WatchService {
 
   /** Returns why there is no room for another watch, or null. At the limit, the client with the most loses one. */
   #makeRoom({ client, maxWatches, siblingWatches = 0 }: Allowance): string | null {
-    const { maxWatchers, maxStreams } = this.#options;
+    const { maxWatchers, maxStreams, workers } = this.#options;
     if (this.#places.countOf(client) + siblingWatches >= maxWatches)
       return `the token's role allows ${maxWatches} watches per node`;
     if (this.#places.size < Math.min(maxWatchers, maxStreams())) return null;
@@ -150,7 +152,7 @@ export class WatchService {
     victim?.end(DISPLACED);
     if (victim !== undefined) return null;
     return this.#places.size >= maxWatchers
-      ? `this node has reached limits.watchers (${maxWatchers})`
+      ? `this ${workers > 1 ? 'worker has reached its share of' : 'node has reached'} limits.watchers (${maxWatchers})`
       : "too many watches; raise the node's open file limit (ulimit -n) or memory";
   }
 

@@ -65,6 +65,9 @@ export interface SupervisorCalls {
   readiness(isHealthCheck: boolean): Promise<Gathered<WorkerReadiness>>;
   metrics(): Promise<Gathered<MetricReadings>>;
   shareUsage(usage: LimitedUsage): void;
+  /** The worker is about to exit because of this error. */
+  failed(error: string): void;
+  ping(): void;
   /** The worker has received SIGINT or SIGTERM, possibly along with all other processes of the node. */
   signalled(): void;
 }

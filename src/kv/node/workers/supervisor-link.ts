@@ -3,6 +3,10 @@ import type { LimitedUsage } from '../../server/admission/sibling-usage.ts';
 import { Channel, type Endpoint } from './channel.ts';
 import type { Assignment, Directive, SupervisorCalls, WorkerCalls } from './protocol.ts';
 
+const PING_INTERVAL_MS = 1_000;
+/** Counting intervals, instead of reading a clock, keeps a pause of the worker from counting against the supervisor. */
+const STALLED_INTERVALS = 5;
+
 /** The calls that only an open worker can serve. */
 export type OpenWorker = Pick<WorkerCalls, 'readiness' | 'metrics' | 'addUsage' | 'prepareStop'> & {
   onDirective(): void;
@@ -18,6 +22,9 @@ export class SupervisorLink {
   #open: OpenWorker | null = null;
   /** The siblings' watches, as last reported. */
   #watches: LimitedUsage['watches'] = new Map();
+
+  /** The intervals for which the latest ping has had no response, or null if it has one. */
+  #silentIntervals: number | null = null;
 
   private constructor(endpoint: Endpoint) {
     this.channel = new Channel<SupervisorCalls, WorkerCalls>(endpoint, {
@@ -42,7 +49,21 @@ export class SupervisorLink {
     const assignment = await link.channel.call('hello');
     if (assignment === null) throw new Error('the supervisor has exited');
     link.#assignment = assignment;
+    setInterval(() => link.#ping(), PING_INTERVAL_MS).unref();
     return link;
+  }
+
+  #ping(): void {
+    if (this.#silentIntervals !== null) this.#silentIntervals++;
+    else {
+      this.#silentIntervals = 0;
+      void this.channel.call('ping').then(() => (this.#silentIntervals = null));
+    }
+  }
+
+  /** True while the supervisor does not respond. It then accepts no connections for the node either. */
+  get isSupervisorStalled(): boolean {
+    return (this.#silentIntervals ?? 0) >= STALLED_INTERVALS;
   }
 
   get assignment(): Omit<Assignment, 'directive'> {

@@ -21,12 +21,13 @@ export function workerConfig(node: NodeConfig, worker: number): NodeConfig {
 }
 
 /** Divides the limits that are set for the whole node. `Budget` divides the memory, and so the default of `inflightBytes`. */
-export function withShareOfLimits(node: NodeConfig, workers: number): NodeConfig {
+export function withShareOfLimits(node: NodeConfig, worker: number, workers: number): NodeConfig {
   const { inflightBytes, valueBytes, watchers } = node.limits;
   const limits = {
     ...node.limits,
     inflightBytes: inflightBytes && Math.max(2 * valueBytes, Math.floor(inflightBytes / workers)),
-    watchers: Math.ceil(watchers / workers),
+    // The first workers get the remainder, so that the shares add up to the limit.
+    watchers: Math.floor(watchers / workers) + Number(worker <= watchers % workers),
   };
   return { ...node, limits };
 }

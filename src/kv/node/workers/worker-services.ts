@@ -73,6 +73,7 @@ export function serveSupervisor(options: WorkerServicesOptions): void {
   });
   node.watches.onCount = (client, count) => gate.clients.noteWatches(client, count);
   node.health.onPoll(update);
+  node.health.onPoll(() => (node.health.isSupervisorStalled = link.isSupervisorStalled));
   lifecycle.onStop(() => {
     report({ isServing: false, isListening: false, membership: null });
     isClosed = true;

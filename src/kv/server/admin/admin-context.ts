@@ -39,6 +39,8 @@ import type { Monitor } from '../../telemetry/monitor/monitor.ts';
 export interface AdminContext extends NodeComponents {
   readonly secretBytes: (length: number) => Buffer;
   readonly valueBytes: number;
+  /** The `workers` setting of this node. */
+  readonly workers: number;
   readonly kv: Pick<KvService, 'list' | 'leases'>;
   readonly quotaUsage: QuotaUsage;
   readonly folderSizes: FolderSizes;

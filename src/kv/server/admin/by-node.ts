@@ -4,7 +4,7 @@
  */
 import { nodeOfWorker, nodesOfWorkers, workerNameOf } from '../../../raft/transport/worker-id.ts';
 import type { NodeCompactionView } from '../../api/admin/compaction.ts';
-import type { NodeStats, StatsView } from '../../api/admin/monitoring.ts';
+import type { StatsView, WorkerStats } from '../../api/admin/monitoring.ts';
 import type { AdminRouteName, AdminRoutes, ResponseOf } from '../../api/index.ts';
 import { ok } from '../../api/result.ts';
 import type { AdminMiddleware } from './middleware.ts';
@@ -39,9 +39,15 @@ const sum = (values: readonly number[]): number => values.reduce((a, b) => a + b
 const lowest = (values: readonly (number | null)[]): number | null =>
   values.includes(null) ? null : Math.min(...(values as number[]));
 
-function mergeStats(workers: NodeStats[], id: string): NodeStats {
-  const first = workers[0]!;
-  if (workers.length === 1 && first.id === id) return first;
+function workerEntry({ memory_share_bytes: shareBytes, ...worker }: WorkerStats): WorkerStats {
+  const memory = worker.memory && { ...worker.memory, limit_bytes: shareBytes ?? worker.memory.limit_bytes };
+  return { ...worker, id: workerNameOf(worker.id), ...(memory && { memory }) };
+}
+
+/** @param hasSilentWorker true if some worker of the node has not responded */
+function mergeStats(workers: WorkerStats[], id: string, hasSilentWorker: boolean): StatsView['nodes'][number] {
+  const { memory_share_bytes: shareBytes, ...first } = workers[0]!;
+  if (workers.length === 1 && first.id === id && shareBytes === undefined && !hasSilentWorker) return first;
   const cpus = workers.flatMap(({ cpu }) => cpu ?? []);
   const memories = workers.flatMap(({ memory }) => memory ?? []);
   const [slowest] = workers.flatMap(({ disk_sync: sync }) => sync ?? []).sort((a, b) => b.p99_ms - a.p99_ms);
@@ -58,7 +64,7 @@ function mergeStats(workers: NodeStats[], id: string): NodeStats {
       data_bytes: sum(workers.map(({ disk }) => disk.data_bytes)),
       low: workers.some(({ disk }) => disk.low),
     },
-    workers: workers.map((worker) => ({ ...worker, id: workerNameOf(worker.id) })),
+    workers: workers.map(workerEntry),
   };
 }
 
@@ -73,11 +79,11 @@ const mergeCompactions = (workers: NodeCompactionView[], node: string): NodeComp
 
 type Response<Name extends AdminRouteName> = ResponseOf<AdminRoutes[Name]>;
 
-const stats = (view: StatsView): StatsView => ({
-  ...view,
-  nodes: mergeByNode(view.nodes, ({ id }) => id, mergeStats),
-  missing_nodes: nodesOfWorkers(view.missing_nodes),
-});
+function stats(view: StatsView): StatsView {
+  const missing = nodesOfWorkers(view.missing_nodes);
+  const merge = (workers: WorkerStats[], node: string) => mergeStats(workers, node, missing.includes(node));
+  return { ...view, nodes: mergeByNode(view.nodes, ({ id }) => id, merge), missing_nodes: missing };
+}
 
 const compaction = (view: Response<'compaction'>): Response<'compaction'> => ({
   nodes: mergeByNode(view.nodes, ({ node }) => node, mergeCompactions),

@@ -8,6 +8,8 @@ export interface Condition {
   readonly ok: boolean;
   /** A problem is logged as a warning, unless this is set. */
   readonly isError?: boolean;
+  /** How long the problem must last to be logged, if longer than usual. */
+  readonly graceMs?: number;
   /** Also identifies the condition. */
   readonly message: string;
   readonly fields: Readonly<Record<string, unknown>>;
@@ -23,14 +25,14 @@ export class ConditionLog<Subject> {
     this.#event = event;
   }
 
-  observe(subject: Subject, { ok, isError, message, fields }: Condition): void {
+  observe(subject: Subject, { ok, isError, graceMs = PROBLEM_MS, message, fields }: Condition): void {
     const nowMs = this.#clock.monotonicMs();
     let seen = this.#seen.get(subject);
     if (seen?.message !== message) {
       seen = { message, sinceMs: nowMs, logged: seen?.logged };
       this.#seen.set(subject, seen);
     }
-    if (seen.logged === message || (!ok && nowMs - seen.sinceMs < PROBLEM_MS)) return;
+    if (seen.logged === message || (!ok && nowMs - seen.sinceMs < graceMs)) return;
     seen.logged = message;
     this.#event(ok ? 'info' : isError ? 'error' : 'warn', message, fields);
   }

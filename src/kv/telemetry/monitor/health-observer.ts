@@ -1,5 +1,6 @@
 /** Logs changes of this node's readiness, its peers' reachability, the leaders of its replicas and the groups' majorities. */
 import { every, type GroupId, type NodeId, type Replica, type Timer } from '../../../raft/index.ts';
+import { isFirstWorker, nameOfWorker } from '../../../raft/transport/worker-id.ts';
 import { groupName, groupsOf, hasMajority, isFormed, nodesOf } from '../../../shardctrl/index.ts';
 import type { ReadinessView } from '../../api/index.ts';
 import type { Components } from '../../cluster/components.ts';
@@ -7,6 +8,8 @@ import type { LossReports } from '../../cluster/peers/loss-reports.ts';
 import { type Condition, ConditionLog } from './condition-log.ts';
 
 const POLL_MS = 1_000;
+/** The first map of a cluster lists the further workers of each node, which start only once that map exists. */
+const WORKER_START_MS = 15_000;
 
 export interface HealthObserverOptions extends Components<'self' | 'clock' | 'host' | 'maps' | 'liveness' | 'event'> {
   readonly readiness: () => ReadinessView;
@@ -61,13 +64,22 @@ export class HealthObserver {
   }
 
   #poll(): void {
-    const { self, host, readiness } = this.#options;
+    const { self, host, liveness, readiness } = this.#options;
     const peers = this.peers();
+    const ids = [self, ...peers.map(({ peer }) => peer)];
     const groups = host.groups();
-    for (const { peer, up } of peers) this.#conditions.observe(peer, peerCondition(peer, up));
+    for (const { peer, up } of peers) {
+      const condition = peerCondition(
+        peer,
+        nameOfWorker(peer, ids, () => false),
+        up,
+      );
+      const mayBeStarting = !isFirstWorker(peer) && liveness.lastHeartbeat(peer) === null;
+      this.#conditions.observe(peer, mayBeStarting ? { ...condition, graceMs: WORKER_START_MS } : condition);
+    }
     for (const group of groups) this.observeLeader(group);
     this.#conditions.observe(self, readinessCondition(self, readiness()));
-    this.#conditions.retain([self, ...peers.map(({ peer }) => peer), ...groups]);
+    this.#conditions.retain([...ids, ...groups]);
     this.#observeMajorities();
   }
 
@@ -88,9 +100,9 @@ export class HealthObserver {
   }
 }
 
-function peerCondition(peer: NodeId, ok: boolean): Condition {
+function peerCondition(peer: NodeId, name: string, ok: boolean): Condition {
   const state = ok ? 'reachable' : 'unreachable';
-  return { ok, message: `peer ${peer} is ${state}`, fields: { event: `peer_${state}`, peer } };
+  return { ok, message: `peer ${name} is ${state}`, fields: { event: `peer_${state}`, peer } };
 }
 
 function leaderCondition({ group, leaderNode: leader, term }: Replica): Condition {

@@ -5,7 +5,14 @@
 import * as z from 'zod';
 import { type DiskSpace, DurationHistogram, type GroupId, type LogStorage, type NodeId } from '../../../raft/index.ts';
 import { CONTROLLER_GROUP } from '../../../shardctrl/index.ts';
-import { event, eventLevel, monitoringRoutes, type NodeStats, nodeStats } from '../../api/admin/monitoring.ts';
+import {
+  event,
+  eventLevel,
+  monitoringRoutes,
+  type NodeStats,
+  type WorkerStats,
+  workerStats,
+} from '../../api/admin/monitoring.ts';
 import type { ClientLatencyView, EventsView, EventView, InputOf, StatsView } from '../../api/index.ts';
 import { RATE_WINDOW_S } from '../../api/limits/cluster-limits.ts';
 import type { DiskSpaceGuard } from '../../cluster/capacity/disk-space-guard.ts';
@@ -33,7 +40,7 @@ const HUNG_SYNC_MS = 1_000;
 const statsMethod = defineMethod(
   Method.Stats,
   z.object({ first: z.int() }),
-  z.object({ node: nodeStats, intervals: z.array(z.tuple([z.int(), trafficSchema])) }),
+  z.object({ node: workerStats, intervals: z.array(z.tuple([z.int(), trafficSchema])) }),
 );
 const eventList: z.ZodType<readonly EventView[]> = z.array(event);
 const eventsMethod = defineMethod(Method.Events, monitoringRoutes.events.query, eventList);
@@ -110,7 +117,7 @@ export class Monitor {
     return { total_bytes: totalBytes, free_bytes: freeBytes, low: diskGuard.isNearlyFull(self) };
   }
 
-  async #localStats(): Promise<NodeStats> {
+  async #localStats(): Promise<WorkerStats> {
     const { self, host, log, liveness, clusterClock, resourceUse } = this.#options;
     const states = await Promise.all(host.groups().map((group) => stateBytesOf(host, group)));
     const disk = { ...this.disk(), data_bytes: states.reduce((sum, bytes) => sum + bytes, log.stats().bytes) };

@@ -1,6 +1,6 @@
 /** Measures the CPU and memory use of this process and the latency of its disk, over the last `RATE_WINDOW_S` seconds. */
 import { type Clock, type DurationHistogram, every } from '../../../raft/index.ts';
-import type { NodeStats } from '../../api/admin/monitoring.ts';
+import type { NodeStats, WorkerStats } from '../../api/admin/monitoring.ts';
 import { RATE_WINDOW_S } from '../../api/limits/cluster-limits.ts';
 import { durationAtRank } from './traffic.ts';
 
@@ -16,7 +16,7 @@ export interface ResourceSources {
   readonly syncDurations: readonly DurationHistogram[];
 }
 
-export type ResourceUse = Pick<NodeStats, 'version' | 'cpu' | 'memory' | 'disk_sync'>;
+export type ResourceUse = Pick<WorkerStats, 'version' | 'cpu' | 'memory' | 'disk_sync' | 'memory_share_bytes'>;
 
 const rounded = (value: number): number => Math.round(value * 1_000) / 1_000;
 const sumOf = (terms: readonly number[]): number => terms.reduce((sum, term) => sum + term, 0);

@@ -121,13 +121,13 @@ function checkChange(
   const known = (node: NodeId): boolean => map.nodes.some((entry) => entry.id === node);
   for (const node of add) {
     if (!known(node)) return `there is no node ${node} in the cluster: let it join first`;
-    if (isMember(current, node)) return `${node} is already a member of ${groupName(group)}`;
+    if (isMember(current, node)) return `${nodeOfWorker(node)} is already a member of ${groupName(group)}`;
     if (map.draining.includes(node)) return `${node} is being drained and takes no replicas`;
     if (isReplacing(map, node)) return `${node} is being replaced and takes no replicas`;
   }
   for (const node of remove) if (!isMember(current, node)) return `${node} is not a member of ${groupName(group)}`;
   const duplicate = [...add, ...remove].find((node, i, all) => all.indexOf(node) !== i);
-  if (duplicate !== undefined) return `${duplicate} is named twice`;
+  if (duplicate !== undefined) return `${nodeOfWorker(duplicate)} is named twice`;
   const after = [...nodesOf(current).filter((node) => !remove.includes(node)), ...add];
   const doubled = after.find((id, i) => after.findIndex((other) => inSameNode(other, id)) !== i);
   if (doubled !== undefined) return `${nodeOfWorker(doubled)} is already a member of ${groupName(group)}`;

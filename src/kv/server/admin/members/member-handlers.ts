@@ -4,7 +4,7 @@
  */
 
 import type { NodeId } from '../../../../raft/index.ts';
-import { inSameNode, nodeOfWorker } from '../../../../raft/transport/worker-id.ts';
+import { inSameNode, nodeOfWorker, nodesOfWorkers } from '../../../../raft/transport/worker-id.ts';
 import {
   type ControllerCommand,
   groupLabel,
@@ -254,7 +254,7 @@ function describeProgress({ liveness }: AdminContext, change: MemberChange, join
   if (change.givenUp !== null) return `aborted, ${change.givenUp}; restoring the previous members`;
   const unreachable = liveness.describeUnhealthy(joining);
   if (unreachable !== '') return unreachable;
-  return joining.length === 0 ? 'the shard to commit the change' : `${joining.join(', ')} to catch up`;
+  return joining.length === 0 ? 'the shard to commit the change' : `${nodesOfWorkers(joining).join(', ')} to catch up`;
 }
 
 /** Rejects a change that would leave the shard without a reachable majority. */
@@ -266,7 +266,7 @@ function checkQuorum(
   const target = [...nodesOf(shard.members).filter((node) => !remove.includes(node)), ...add];
   const reachable = (node: NodeId): boolean => add.includes(node) || node === self || liveness.isReachable(node);
   if (target.length === 0 || hasMajority(target, reachable)) return null;
-  const detail = `${shardName(shard.id)} would be left with ${target.join(', ')}`;
+  const detail = `${shardName(shard.id)} would be left with ${nodesOfWorkers(target).join(', ')}`;
   return fail('plan_impossible', `${detail}, and ${liveness.describeUnhealthy(target)}: no majority`);
 }
 
@@ -279,13 +279,13 @@ async function transferUntilLeader(
 ): Promise<Result<LeaderView>> {
   const { clock, shards } = context;
   const id = shardName(shard.id);
-  let detail = `${to} did not take over in time`;
+  let detail = `${nodeOfWorker(to)} did not take over in time`;
   for (;;) {
     const membership = await fetchMembership(context, shard, deadline);
     if (!membership.ok) return membership;
     const { conf, confIndex, leader, term } = membership.value;
     const target = conf.voters.find((member) => member.node === to);
-    if (target === undefined) return notVoter(to, id);
+    if (target === undefined) return notVoter(nodeOfWorker(to), id);
     if (target.id === leader) return ok({ id, leader: to, term });
     if (deadline.isExpired(POLL_MS)) return fail('unavailable', detail);
     try {

@@ -17,6 +17,10 @@ export function clusterByNode(view: ClusterView): ClusterView {
     nodes: nodeViews(nodes),
     controller: { ...withNodeIds(controller), members: controller.members.map(nodeOfWorker) },
     shards: withSeveral.size === 0 ? shards : shards.map((shard) => shardByNode(shard, numberOf)),
+    missing_replicas: view.missing_replicas.map((replica) => {
+      const worker = numberOf(replica.node);
+      return { ...replica, node: nodeOfWorker(replica.node), ...(worker && { worker }) };
+    }),
     ...(upgrade && { upgrade: upgradeByNode(upgrade) }),
   };
 }

@@ -47,7 +47,7 @@ import { restoreView } from '../restore-handlers.ts';
 import { clusterByNode, mergeMovesWithinNodes } from './cluster-by-node.ts';
 import { assessCluster, automationFindings, type Observation } from './findings.ts';
 import { anyDown, missingReplicas } from './missing-replicas.ts';
-import { workerView } from './node-view.ts';
+import { unjoinedWorkers, workerView } from './node-view.ts';
 import { upgradeView } from './upgrade-view.ts';
 
 const replicaSchema = z.object({
@@ -250,7 +250,7 @@ export class ClusterReporter {
       cluster_id: map.clusterId,
       epoch: map.epoch,
       ...assessment,
-      nodes,
+      nodes: [...nodes, ...unjoinedWorkers(map, this.#context)],
       shards,
       rate_window_s: RATE_WINDOW_S,
       ...(expiring.length > 0 && { certificate_warnings: expiring }),

@@ -53,6 +53,7 @@ import { reportedFault } from '../../../cluster/membership/stop-guard.ts';
 import { LOST_SHARD_REMEDY } from '../../../cluster/outages/shard-outages.ts';
 import type { AuthMode } from '../../../cluster/peers/node-liveness.ts';
 import type { AdminContext } from '../admin-context.ts';
+import { unjoinedWorkers } from './node-view.ts';
 
 /** More nodes than this in the same state share one finding. */
 const MAX_SEPARATE_NODES = 3;
@@ -347,6 +348,8 @@ function* redundancyFindings(
 function* nodeFindings(seen: Observation, context: AdminContext) {
   const { removedIds } = context;
   for (const id of removedIds.running()) yield findingOf('removed_node_running', removedIds.describeRunning(id));
+  const unjoined = unjoinedWorkers(seen.map, context).map(({ id }) => id);
+  yield* about('node_down', unjoined, `has|have not joined: see the log of ${listed(nodesOfWorkers(unjoined))}`);
   const byState = new Map<string, { code: FindingCode; ids: NodeId[] }>();
   for (const node of seen.nodes) {
     const [code, state] = nodeFault(node, seen, context) ?? [];

@@ -1,5 +1,6 @@
 /** Lists the replicas on nodes that are down, and explains whether and when each will be rebuilt. */
 import type { NodeId } from '../../../../raft/index.ts';
+import { nodesOfWorkers } from '../../../../raft/transport/worker-id.ts';
 import {
   type Capacity,
   groupLabel,
@@ -62,7 +63,10 @@ function explain(status: RebuildStatus): Explanation {
     case 'rebuilding':
       return {
         state: 'rebuilding',
-        reason: status.to.length === 0 ? 'it is being removed' : `it is being rebuilt on ${status.to.join(', ')}`,
+        reason:
+          status.to.length === 0
+            ? 'it is being removed'
+            : `it is being rebuilt on ${nodesOfWorkers(status.to).join(', ')}`,
       };
     case 'due':
       return {

@@ -1,7 +1,23 @@
 /** Converts the workers of the shard map to the API's nodes, with their health as seen from this one. */
 import type { NodeId } from '../../../../raft/index.ts';
-import { nodeOfWorker, workerNameOf, workerNumberOf } from '../../../../raft/transport/worker-id.ts';
-import { groupLabel, isReplacing, type NodeEntry, type ShardMap, workersOf } from '../../../../shardctrl/index.ts';
+import { withPortOffset } from '../../../../raft/transport/address.ts';
+import {
+  inSameNode,
+  isFirstWorker,
+  nodeOfWorker,
+  workerIdOf,
+  workerNameOf,
+  workerNumberOf,
+} from '../../../../raft/transport/worker-id.ts';
+import {
+  activeLevel,
+  groupLabel,
+  isReplacing,
+  LEVEL_6,
+  type NodeEntry,
+  type ShardMap,
+  workersOf,
+} from '../../../../shardctrl/index.ts';
 import type { NodeView } from '../../../api/index.ts';
 import { withDetail } from '../../../cluster/peers/node-health.ts';
 import type { AdminContext } from '../admin-context.ts';
@@ -33,6 +49,25 @@ export function workerView(node: NodeEntry, map: ShardMap, { self, liveness, hea
     ...(expiresMs !== undefined && { certificate_expires: new Date(expiresMs).toISOString() }),
     ...(levelDb && { leveldb: levelDb.build }),
   };
+}
+
+/**
+ * The workers that their running nodes are set to have, but that the map lacks. They join within seconds, unless they
+ * cannot start. Before an upgrade is finalized and during a drain, they are not meant to.
+ */
+export function unjoinedWorkers(map: ShardMap, { self, workers, liveness }: AdminContext): NodeView[] {
+  if (activeLevel(map) < LEVEL_6) return [];
+  const listed = new Set(map.nodes.map(({ id }) => id));
+  return map.nodes.flatMap(({ id: node, http, peer, labels }) => {
+    if (!isFirstWorker(node) || map.draining.includes(node) || isReplacing(map, node)) return [];
+    const reported = liveness.isHealthy(node) ? liveness.lastHeartbeat(node)!.workers : undefined;
+    const setting = inSameNode(node, self) ? workers : (reported ?? 1);
+    return Array.from({ length: setting }, (_, i) => workerIdOf(node, i + 1)).flatMap((id, i) => {
+      if (listed.has(id)) return [];
+      const since = new Date(liveness.stateSinceMs(node)).toISOString();
+      return { id, http, peer: withPortOffset(peer, i), labels, state: 'down' as const, since };
+    });
+  });
 }
 
 /** @param id of a node that the map lists */
