@@ -265,6 +265,8 @@ export interface EngineRange {
 export interface SizeMark {
   readonly key: Buffer;
   readonly bytes: number;
+  /** Most of `bytes` are the value of the row at `key`. */
+  readonly isLargeRow?: boolean;
 }
 
 export interface EngineSnapshot {

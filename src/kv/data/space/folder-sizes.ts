@@ -9,14 +9,15 @@ import { readState } from '../../cluster/replica/state-access.ts';
 import { Deadline } from '../../cluster/rpc/deadline.ts';
 import { Retry, type RetryPolicy } from '../../cluster/rpc/retry.ts';
 import { Semaphore } from '../../cluster/rpc/semaphore.ts';
-import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.ts';
+import { defineMethod, Method, type RequestOf } from '../../cluster/rpc/typed-rpc.ts';
 import type { FolderSize } from '../../storage/store/index.ts';
 import { LIST_RETRY, readShard, unavailableError } from '../snapshot-reads/replica-reads.ts';
 import type { SnapshotOptions } from '../snapshot-reads/snapshot-service.ts';
 
 /** How long a shard works on an estimate or a page. */
-const BUDGET_MS = 1_000;
-const RETRY: RetryPolicy = { ...LIST_RETRY, attemptMs: (timeouts) => 5_000 * 2 ** timeouts };
+const BUDGET_MS = 700;
+/** A busy node can take many times the budget, and a second attempt would only add to its work. */
+const RETRY: RetryPolicy = { ...LIST_RETRY, attemptMs: () => 30_000 };
 /** Beyond this many unfinished folders, the shards that are ahead wait for the one that is furthest behind. */
 const MAX_OPEN_FOLDERS = 100_000;
 
@@ -118,7 +119,7 @@ class Measurement {
         const asked = intersectSlots(owned, part.slots);
         if (asked.length === 0) return;
         const request = { shard, prefix, delimiter, depth, slots: asked, start: part.start };
-        const sizes = await readShard(this.#options, { retry, deadline: this.#deadline }, sizesMethod, request);
+        const sizes = await this.#ask(request, retry);
         if (subtractSlots(asked, sizes?.served ?? []).length > 0) this.#failedShards.push(shard);
         if (sizes === null || sizes.served.length === 0) return;
         missing = subtractSlots(missing, sizes.served);
@@ -132,6 +133,14 @@ class Measurement {
       }),
     );
     return missing.length === 0 ? rest : [...rest, { slots: missing, start: part.start }];
+  }
+
+  /** Tries the leader first, which spreads the work of all shards over the nodes. */
+  async #ask(request: Omit<RequestOf<typeof sizesMethod>, 'timeoutMs'>, retry: Retry) {
+    const leader = retry.attempt === 1 ? this.#options.leaders.leaderOf(request.shard) : null;
+    if (leader === null) return readShard(this.#options, { retry, deadline: this.#deadline }, sizesMethod, request);
+    const result = await retry.request(leader, sizesMethod, (timeoutMs) => ({ ...request, timeoutMs }));
+    return result.kind === 'reply' ? result.value : null;
   }
 
   /** Keeps only the largest of the folders that have been counted in all slots, so that memory stays bounded. */

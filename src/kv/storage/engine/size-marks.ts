@@ -64,7 +64,7 @@ async function marksOfTable(path: string, sizeBytes: number, { gte, lt }: Range,
     const isLarge = block !== undefined && blockBytes >= LARGE_BLOCK_BYTES;
     const key = isLarge ? keyAt(block, LARGE_BLOCK_BYTES / 2) : keyOf(entries[i]!);
     if (key.compare(lt) >= 0) break;
-    if (key.compare(gte) >= 0) marks.push({ key, bytes });
+    if (key.compare(gte) >= 0) marks.push({ key, bytes, isLargeRow: isLarge && 2 * blockBytes > bytes });
     bytes = 0;
   }
   return marks;

@@ -6,7 +6,7 @@ import { prefixSuccessor } from '../../../api/data/key-range.ts';
 import { RESERVED_START } from '../../../api/data/reserved-keys.ts';
 import { valueLengthOf } from '../../../api/format/record-codec.ts';
 import { isVisible, type ServedSlots, servedSlotsOf, type View, viewOf } from '../commands/list.ts';
-import { keyAfter, keyOfRecord, recordKey } from '../format/key-layout.ts';
+import { keyAfter, keyOfRecord, recordKey, slotOfRow } from '../format/key-layout.ts';
 import type { StoreState } from '../state/store-state.ts';
 import { type FolderSize, FolderTally } from './folder-tally.ts';
 import { type Cell, markedBytesOf, readingOrder, type Stratum, stratify } from './sample-plan.ts';
@@ -158,14 +158,17 @@ export async function folderSizes(
   const served = intersectSlots(servedNow().ranges, request.slots);
   const snapshot = rows.snapshotRange(range, false);
   try {
-    const reader = new Reader(snapshot, viewOf(state, servedSlotsOf(served)), request);
+    const view = viewOf(state, servedSlotsOf(served));
+    const reader = new Reader(snapshot, view, request);
     const { sizes } = reader.tally;
     if (request.start !== null) {
       const mayGoOn = (): boolean => sizes.size < MAX_FOLDERS && hasTime('budget');
       const { next } = await reader.read({ start: request.start, end: null }, mayGoOn);
       return { served, folders: [...sizes.values()], isExact: true, next };
     }
-    const named = marks.map(({ key, bytes }) => ({ name: key.toString('latin1', range.gte.length), bytes }));
+    // After a split, half of the large values belong to another shard. A sample of them would show that only roughly.
+    const own = marks.filter(({ key, isLargeRow }) => !isLargeRow || view.served.has[slotOfRow(key)!] === 1);
+    const named = own.map(({ key, bytes }) => ({ name: key.toString('latin1', range.gte.length), bytes }));
     named.sort((a, b) => (a.name < b.name ? -1 : Number(a.name > b.name)));
     const isComplete = await readSample(
       reader,

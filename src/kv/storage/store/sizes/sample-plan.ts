@@ -17,6 +17,9 @@ const CELL_BYTES = { min: 24 * 1024, max: 256 * 1024 } as const;
 /** A mark of this many times the usual size stands for a large value. */
 const LARGE_MARK = 4;
 
+/** A large value is live or garbage as a whole, so its cells vary more than others, and more of them are read. */
+const LARGE_VALUE_WEIGHT = 2;
+
 export interface Mark {
   readonly name: string;
   readonly bytes: number;
@@ -26,6 +29,7 @@ export interface Stratum {
   /** The innermost large folder that contains all cells. */
   readonly folder: string;
   readonly cells: Cell[];
+  readonly hasLargeValues: boolean;
 }
 
 export interface Cell {
@@ -80,7 +84,7 @@ export function stratify(marks: readonly Mark[], delimiter: string, depth: numbe
     }
     // The last cell is a stratum of its own, and so is always read. It has the keys that were appended after the marks.
     for (const cells of [usual, withLargeValue, [{ start, end, markedBytes }]])
-      if (cells.length > 0) strata.push({ folder, cells });
+      if (cells.length > 0) strata.push({ folder, cells, hasLargeValues: cells === withLargeValue });
   }
   return strata;
 }
@@ -90,8 +94,8 @@ export function stratify(marks: readonly Mark[], delimiter: string, depth: numbe
  * their number grows with the square root of its size, so that a small folder is known about as well as a large one.
  */
 export function readingOrder(strata: readonly Stratum[]): Cell[] {
-  const ranked = strata.flatMap(({ cells }) => {
-    const weight = Math.sqrt(1 + markedBytesOf(cells));
+  const ranked = strata.flatMap(({ cells, hasLargeValues }) => {
+    const weight = Math.sqrt(1 + markedBytesOf(cells)) * (hasLargeValues ? LARGE_VALUE_WEIGHT : 1);
     return cells
       .map((cell, i) => ({ cell, turn: vanDerCorput((i + (cells.length >> 1)) % cells.length) }))
       .sort((a, b) => a.turn - b.turn)
