@@ -1,4 +1,4 @@
-/** `quorate du` and `quorate quota` on a real node, and a real disk that fills up. */
+/** `quorate du` and `quorate quota` on real nodes, and real disks that fill up. */
 import { randomBytes } from 'node:crypto';
 import { afterEach, expect, it } from 'vitest';
 import { deleteAndDecrement, outcomeOf } from '../integration/space/helpers.ts';
@@ -13,10 +13,10 @@ afterEach(async () => {
   disks.close();
 });
 
-const ONE_NODE = { nodes: 1, shards: 2 };
+const SHAPE = { nodes: 2, shards: 2 };
 
 it('shows the largest prefixes, and keeps a quota across a restart', async () => {
-  cluster = await LocalCluster.start(ONE_NODE);
+  cluster = await LocalCluster.start(SHAPE);
   const client = cluster.connect();
   await client.put('hog/a/1', Buffer.alloc(2_041));
   await client.put('app/1', 'v');
@@ -25,9 +25,13 @@ it('shows the largest prefixes, and keeps a quota across a restart', async () =>
   );
   expect(JSON.parse(await outputOf(cluster, ['du', 'hog/', '--exact', '-o', 'json']))).toMatchObject({ bytes: 2_048 });
   expect(await outputOf(cluster, ['quota', 'set', 'hog/', '2KiB'])).toMatch(/hog\/ .* 100\.0 %/);
-  await cluster.kill(cluster.nodes[0]!);
-  await cluster.whenReady(cluster.nodes[0]!);
-  await until('the count', 10_000, async () => /100\.0 %/.test(await outputOf(cluster!, ['quota', 'list'])));
+  await Promise.all(cluster.nodes.map((node) => cluster!.kill(node)));
+  await Promise.all(cluster.nodes.map((node) => cluster!.whenReady(node)));
+  for (const node of cluster.nodes) {
+    const { admin } = cluster.connect({ endpoints: [node.http], direct: false });
+    await until('the count', 10_000, async () => (await admin.quotas())[0]?.counting === false);
+  }
+  expect(await outputOf(cluster, ['quota', 'list'])).toMatch(/hog\/ .* 100\.0 %/);
   expect(await outcomeOf(client.put('hog/b', 'v'))).toBe('quota_exceeded');
   await outputOf(cluster, ['quota', 'remove', 'hog/']);
   await client.put('hog/b', 'v');
@@ -35,14 +39,14 @@ it('shows the largest prefixes, and keeps a quota across a restart', async () =>
 
 it.skipIf(!MAY_MOUNT)('measures and frees space on a disk without a free byte', async () => {
   cluster = await LocalCluster.start({
-    ...ONE_NODE,
+    ...SHAPE,
     prepare: ({ dataDir }) => disks.mount(dataDir, 'size=64m'),
     launch: () => ({ prefix: disks.prefix }),
   });
   const client = cluster.connect();
   for (let i = 0; i < 100; i++) await client.put(`files/${i}`, randomBytes(100_000));
   await client.incr('usage', 10_000_000);
-  fillDisk(`${disks.pathOf(cluster.nodes[0]!.dataDir)}/other`);
+  for (const { dataDir } of cluster.nodes) fillDisk(`${disks.pathOf(dataDir)}/other`);
   let next = 0;
   const write = () => outcomeOf(client.put(`more/${next++}`, 'v'));
   await until('a rejected write', 10_000, async () => (await write()) === 'disk_full');

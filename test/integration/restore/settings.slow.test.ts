@@ -21,7 +21,6 @@ const CHOSEN: Required<ClusterSettings> = {
 async function choose({ admin }: QuorateClient): Promise<void> {
   await admin.changeSettings({ rebuildAfter: '10m', autoReplace: true, autoSplitBytes: 2 ** 33, verifyEvery: null });
   await admin.changeSettings({ auditWrites: ['billing/'] });
-  await admin.setQuota('tenant/', 5_000);
   await admin.request('PUT /v1/admin/balance', CHOSEN.balance);
 }
 
@@ -40,6 +39,7 @@ it('restores every setting as of the point, also if it changed after the base', 
   follow({ access: false });
   const before = await next();
   await cluster.settle(choose(client));
+  await cluster.settle(client.admin.setQuota('tenant/', 5_000));
   await next();
   const backup = await open(await next());
   expect((await open(before)).manifest.settings?.values).toMatchObject({ rebuild_after: null });
@@ -81,7 +81,8 @@ it('leaves out what the cluster would reject, and what it already has', async ()
 it('reads the settings from a node of release 0.6.0, or continues with the last known ones', async () => {
   const { cluster, client, logs, follow, next } = await setUp();
   await cluster.settle(choose(client));
-  const { values } = await cluster.settle(readSettings(client));
+  // Such a node has no quotas.
+  const { quotas: _, ...values } = (await cluster.settle(readSettings(client))).values;
   const codes: Record<string, QuorateError['code']> = { 'GET /v1/admin/backup-settings': 'not_found' };
   reject(client, codes);
   follow();
