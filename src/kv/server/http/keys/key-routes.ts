@@ -74,7 +74,6 @@ const WRITE_ERRORS = [
   'lock_held',
   'log_protected',
   'read_only',
-  'quota_exceeded',
   'outcome_unknown',
 ] as const;
 
@@ -148,7 +147,7 @@ const put = defineRoute({
   headers: WRITE_HEADERS,
   body: 'value',
   responses: () => ({ 200: tagged(json('Replaced', stored)), 201: tagged(json('Created', stored)) }),
-  errors: [...WRITE_ERRORS, 'lease_not_found', 'lease_full'],
+  errors: [...WRITE_ERRORS, 'lease_not_found', 'lease_full', 'quota_exceeded'],
   parse: (head) => parseWrite(head),
   permission: ({ key }) => [toWrite(key)],
   keyOf: ({ key }) => key,
@@ -194,7 +193,7 @@ const update = defineRoute({
   bodyAdvice: ({ query }) =>
     query.has('op') ? 'only op=append takes a value' : 'to store a value, use PUT instead of POST',
   responses: () => ({ 200: { ...json('Updated', updated), headers: responseHeaders({ ETag: ETAG.ETag.optional() }) } }),
-  errors: [...WRITE_ERRORS, 'key_not_found', 'not_a_number', 'out_of_range', 'upgrade_required'],
+  errors: [...WRITE_ERRORS, 'key_not_found', 'not_a_number', 'out_of_range', 'upgrade_required', 'quota_exceeded'],
   parse: parseUpdate,
   permission: ({ key }) => [toWrite(key)],
   run: execute,

@@ -62,7 +62,7 @@ it('gives every operation its own id', () => {
 
 it('lists the statuses of a write', () => {
   const statuses = Object.keys(paths['/v1/kv/{key}'].put.responses).join(' ');
-  expect(statuses).toBe('200 201 400 401 403 404 409 412 413 414 415 421 429 500 503 504');
+  expect(statuses).toBe('200 201 400 401 403 404 409 412 413 414 415 421 429 500 503 504 507');
 });
 
 it('has no keyword that generators turn into wrong code', () => {
