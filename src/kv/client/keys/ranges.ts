@@ -62,7 +62,7 @@ export function checkListOptions(
   }
 }
 
-export function boundsQuery({ prefix, start, end, delimiter }: KeyBounds & PageOptions): string[] {
+function boundsQuery({ prefix, start, end, delimiter }: KeyBounds & PageOptions): string[] {
   return Object.entries({ prefix, start, end, delimiter }).flatMap(([name, bound]) =>
     bound === undefined ? [] : `${name}=${encodeBytes(keyBytes(bound, name))}`,
   );
