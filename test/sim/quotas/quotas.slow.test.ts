@@ -13,11 +13,11 @@ const NODES = ['n1', 'n2', 'n3'];
 const STORED_KEYS = 400;
 const VALUE_BYTES = 1_000;
 const WRITE_MS = 50;
-/** The most that the hog can add in a second: two keys with each write. */
-const BYTES_PER_S = (2 * (VALUE_BYTES + 16) * 1_000) / WRITE_MS;
+/** Of the hog's four kinds of write, one adds a value, one adds two, and the others add about nothing. */
+const BYTES_PER_S = ((3 / 4) * VALUE_BYTES * 1_000) / WRITE_MS;
 const MAX_EXCESS_BYTES = 5 * BYTES_PER_S;
 
-/** Makes a replica take about ten seconds to count its keys, as a large one would. */
+/** Makes a replica take over ten seconds to count its keys, as a large one would. */
 function slowDownScans(sleep: (delayMs: number) => Promise<void>): void {
   const { scan } = QuotaCounts.prototype;
   const spy = vi.spyOn(QuotaCounts.prototype, 'scan').mockImplementation(async function (
@@ -25,7 +25,7 @@ function slowDownScans(sleep: (delayMs: number) => Promise<void>): void {
     rows,
     step,
   ) {
-    const work = await scan.call(this, rows, { ...step, rows: 20 });
+    const work = await scan.call(this, rows, { ...step, rows: 5 });
     await sleep(300);
     return work;
   });
@@ -100,7 +100,7 @@ async function simulate(cluster: SimCluster): Promise<void> {
   expect(refusedKeys.length).toBeGreaterThan(0);
   for (const key of refusedKeys) expect(await operator.get(key), 'a refused write was applied').toBeNull();
 
-  await sleep(30_000);
+  await sleep(50_000);
   const stored = [await listedBytes(operator, 'hog/'), await listedBytes(operator, 'neighbour/')];
   for (const { quotaUsage } of cluster.nodes)
     expect(
