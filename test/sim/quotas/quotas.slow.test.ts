@@ -17,7 +17,7 @@ const WRITE_MS = 50;
 const BYTES_PER_S = ((3 / 4) * VALUE_BYTES * 1_000) / WRITE_MS;
 const MAX_EXCESS_BYTES = 5 * BYTES_PER_S;
 
-/** Makes a replica take over ten seconds to count its keys, as a large one would. */
+/** Makes a replica take half a minute to count its keys, as a large one would. */
 function slowDownScans(sleep: (delayMs: number) => Promise<void>): void {
   const { scan } = QuotaCounts.prototype;
   const spy = vi.spyOn(QuotaCounts.prototype, 'scan').mockImplementation(async function (
@@ -26,7 +26,7 @@ function slowDownScans(sleep: (delayMs: number) => Promise<void>): void {
     step,
   ) {
     const work = await scan.call(this, rows, { ...step, rows: 5 });
-    await sleep(300);
+    await sleep(800);
     return work;
   });
   onTestFinished(() => spy.mockRestore());
@@ -100,7 +100,7 @@ async function simulate(cluster: SimCluster): Promise<void> {
   expect(refusedKeys.length).toBeGreaterThan(0);
   for (const key of refusedKeys) expect(await operator.get(key), 'a refused write was applied').toBeNull();
 
-  await sleep(50_000);
+  await sleep(120_000);
   const stored = [await listedBytes(operator, 'hog/'), await listedBytes(operator, 'neighbour/')];
   for (const { quotaUsage } of cluster.nodes)
     expect(
