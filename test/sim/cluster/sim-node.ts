@@ -108,6 +108,8 @@ export class SimNode extends SimMachine {
   #sleptMs = 0;
   #starts = 0;
   #addressChanges = 0;
+  /** The addresses in the configuration of the latest start. */
+  #configuredPeers: ReadonlyMap<string, string> = new Map();
   /** True if an injected I/O error is expected to terminate the process. */
   #fatalErrorPending = false;
   /** True if an I/O error was injected into the current process. */
@@ -213,6 +215,7 @@ export class SimNode extends SimMachine {
     const clock = new SimClock(scheduler, { rate: clockRate });
     this.#arm(clock);
     trace.add(id, 'starts');
+    this.#configuredPeers = new Map(this.#options.initialMembers);
     const log = this.#openLog({
       disk: this.disk,
       durable: this.#durable.at(-1)!,
@@ -546,6 +549,16 @@ export class SimNode extends SimMachine {
       case 'none':
         return false;
     }
+  }
+
+  /** True if the node has no map from which to learn addresses, and all nodes in its configuration have moved. */
+  get isStranded(): boolean {
+    const { initialMembers } = this.#options;
+    const isCurrent = ([id, address]: [string, string]): boolean =>
+      id !== this.id && initialMembers.get(id) === address;
+    return (
+      this.#diskFault === 'wiped' && this.node?.maps.map === null && !this.#configuredPeers.entries().some(isCurrent)
+    );
   }
 
   /** Kills an initial member and gives it a new address for its next start. */

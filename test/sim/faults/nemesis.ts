@@ -484,6 +484,11 @@ export class Nemesis {
     const nodes = this.#random.chance(0.3) ? this.#options.nodes : [this.#random.pick(this.#options.nodes)];
     for (const node of nodes) node.relocate();
     for (const node of nodes) this.#restartWithin(node, 5_000);
+    // A replacement's configuration must name a running node, so the operator restarts it with the new addresses.
+    this.#crash(
+      this.#options.nodes.filter(({ isStranded }) => isStranded),
+      'kill',
+    );
   }
 
   /** Restarts a node before its peers notice, with their messages still in flight. */
