@@ -187,9 +187,9 @@ export class KeyServices {
         delete: (request, context) => deleteLog(logs, request, context),
       },
       snapshots: {
-        open: (ranges, context) => this.openSnapshots.open(ranges, context),
-        renew: (id, context) => this.openSnapshots.find(id, context),
-        release: (id, context) => this.openSnapshots.release(id, context),
+        open: (request, context) => this.openSnapshots.open(request, context),
+        renew: (id, context) => this.openSnapshots.find(id, 'renew', context),
+        release: (id, owner, context) => this.openSnapshots.release(id, owner, context),
       },
       messages: this.broadcaster,
       cursors: new CursorTable(rpc, responding),

@@ -17,5 +17,9 @@ it('checks each read, and leaves the keys of other applications out of a snapsho
   };
   expect(await statusesIn(await open(ROOT_TOKEN), token)).toEqual([200, 404, 403, 403]);
   expect(await statusesIn(await open(token), ROOT_TOKEN)).toEqual([200, 404, 400, 400]);
-  expect((await call(token, 'GET /v1/kv?snapshot=true')).status).toBe(403);
+  for (const line of ['GET /v1/kv?snapshot=true', 'POST /v1/snapshots?prefix=other/'])
+    expect((await call(token, line)).status).toBe(403);
+  const foreign = await open(ROOT_TOKEN);
+  await call(token, `DELETE /v1/snapshots/${foreign}`);
+  expect((await statusesIn(foreign, ROOT_TOKEN))[0]).toBe(200);
 });

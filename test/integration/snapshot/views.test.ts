@@ -79,6 +79,17 @@ test('a list with a snapshot outlasts a slow reader, and releases it when the lo
   }),
 );
 
+test('a view has few gets in flight, however many are started', () =>
+  simulate(async ({ client, tap }) => {
+    let [inFlight, most] = [0, 0];
+    tap.intercept = (_, forward) => {
+      most = Math.max(most, ++inFlight);
+      return forward().finally(() => inFlight--);
+    };
+    const found = await client.view({}, (view) => Promise.all(upTo(100).map((number) => view.get(`${number}`))));
+    expect([found.length, most]).toEqual([100, 16]);
+  }));
+
 test('a session that has read a snapshot covers what the snapshot shows', () =>
   simulate(async (scene) => {
     await fill(scene);
@@ -96,12 +107,14 @@ test('rejects a malformed id, a cursor of another snapshot, and weaker consisten
     const id = await open(scene);
     const queries = [
       'snapshot=no',
+      'snapshot=',
       `snapshot=${id}&cursor=${cursor}`,
       'snapshot=true&atomic=false',
       `cursor=${cursor}!`,
     ];
     for (const query of [...queries, `snapshot=${id}&consistency=stale`])
       expect([query, (await read(scene, `prefix=k/&${query}`)).status]).toEqual([query, 400]);
+    expect(await send(scene.cluster, 'POST /v1/snapshots', { prefix: 'k/' })).toMatchObject({ code: 'invalid_body' });
     expect(await send(scene.cluster, 'GET /v1/kv/k/01?snapshot=true')).toMatchObject({ status: 400 });
     expect(await read(scene, `prefix=k/&snapshot=${'A'.repeat(30)}`)).toMatchObject(EXPIRED);
   }));
@@ -256,6 +269,14 @@ describe('a client that opens snapshots in a loop', () => {
       }
       expect(await read(scene, `prefix=k/&snapshot=${abandoned}`)).toMatchObject(EXPIRED);
       expect(viewCount(scene)).toBeLessThanOrEqual(2 * 32);
+    }),
+  );
+
+  test('keeps the one that it has opened for a view while it abandons those of lists', { tags: 'slow' }, () =>
+    simulate(async (scene) => {
+      const held = await open(scene);
+      for (const _ of upTo(70)) expect(await read(scene, 'prefix=k/&snapshot=true')).toMatchObject({ status: 200 });
+      expect(await read(scene, `prefix=k/&snapshot=${held}`)).toMatchObject({ status: 200 });
     }),
   );
 

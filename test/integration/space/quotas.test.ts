@@ -5,7 +5,7 @@ import { quotaMetrics } from '../../../src/kv/telemetry/metrics/quotas.ts';
 import { LEVEL_5 } from '../../../src/shardctrl/index.ts';
 import { secureCluster } from '../auth/secure-cluster.ts';
 import { loseResponse, simulate } from '../client/tapped-client.ts';
-import { send } from '../logs/helpers.ts';
+import { fill, send } from '../logs/helpers.ts';
 import { keyOn } from '../txn/helpers.ts';
 import { listedBytes, outcomeOf, type Scene } from './helpers.ts';
 
@@ -178,3 +178,15 @@ test('needs the admin role and feature level 6', async () => {
   expect((await call((await issue()).token, 'PUT /v1/admin/quotas', { body: quota })).status).toBe(403);
   expect((await asRoot('PUT /v1/admin/quotas', quota)).json()).toMatchObject({ code: 'upgrade_required' });
 });
+
+test("lets a log's consumer advance, so that the log can be trimmed, but creates no consumer", () =>
+  simulate(async (scene) => {
+    const log = scene.client.log('a/{log}');
+    const consume = (name: string) => outcomeOf(log.consume(name, () => {}, { follow: false }));
+    await fill(scene.client, 9, 'a/{log}');
+    await consume('old');
+    await fill(scene.client, 3, 'a/{log}');
+    await closeQuota(scene);
+    expect([await consume('old'), await consume('new')]).toEqual(['ok', EXCEEDED]);
+    expect(await log.trim(13)).toBe(12);
+  }));

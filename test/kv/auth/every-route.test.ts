@@ -57,8 +57,8 @@ function needsOf(method: string, path: string, op: string | undefined): keyof ty
   if (path.startsWith('/v1/logs') && method !== 'DELETE') return 'readLog';
   // A lease belongs to its token, so using it takes no grant.
   if (path.startsWith('/v1/leases')) return path.includes('{id}') ? 'keys' : 'writes';
-  // A snapshot covers only what its token may read, and each read is checked.
-  if (path.startsWith('/v1/snapshots')) return 'keys';
+  // Keeping a snapshot reveals nothing, because each read is checked.
+  if (path.startsWith('/v1/snapshots')) return path.includes('{id}') ? 'keys' : 'read';
   return method === 'GET' || method === 'HEAD' ? 'read' : 'write';
 }
 

@@ -9,11 +9,17 @@ const RENEWAL_MS = SNAPSHOT_LIMITS.idleMs / 4;
 /** A snapshot that is not released expires soon, so a release is not worth a long wait. */
 const RELEASE_MS = 1_000;
 
+/** Gets in a snapshot are not sent as batches, so each one in flight needs a connection. */
+const CONCURRENT_GETS = 16;
+
 export class HeldSnapshot {
   readonly id: string;
   readonly #context: ClientContext;
   readonly #base: string;
   readonly #held: AbortController;
+  /** Each settles when the last call in that lane has ended. */
+  readonly #lanes: Promise<unknown>[] = [];
+  #calls = 0;
 
   /** @param base the node that has opened it, which serves it fastest */
   constructor(context: ClientContext, id: string, base: string) {
@@ -28,6 +34,14 @@ export class HeldSnapshot {
   apply(call: Call): Call {
     const query = [...(call.query ?? []), `snapshot=${this.id}`];
     return { ...call, query, prefer: this.#base, bound: true, toOp: undefined };
+  }
+
+  /** Starts a call once few enough are in flight. */
+  inTurn<T>(call: () => Promise<T>): Promise<T> {
+    const lane = this.#calls++ % CONCURRENT_GETS;
+    const result = (this.#lanes[lane] ?? Promise.resolve()).then(call);
+    this.#lanes[lane] = result.catch(ignore);
+    return result;
   }
 
   /** Never rejects, and does nothing the second time. */

@@ -30,7 +30,9 @@ export async function getIn(
 ): Promise<GetResult | null> {
   const call = snapshot.apply(readCall(context, operations.get(key), {}));
   try {
-    return await context.caller.call(call, options, (response) => readOperation('get', response));
+    return await snapshot.inTurn(() =>
+      context.caller.call(call, options, (response) => readOperation('get', response)),
+    );
   } catch (error) {
     if (hasCode(error, 'key_not_found')) return null;
     throw error;

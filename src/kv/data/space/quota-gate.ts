@@ -2,7 +2,10 @@
  * Attaches what is left of a quota to the writes that might exceed it. The shard refuses them, because only it knows the
  * size of the value that a write replaces, and whether the write is the retry of one that was applied.
  */
+
+import { asBuffer } from '../../../raft/byte-reader.ts';
 import { chargedKeyOf } from '../../api/data/growth-limits.ts';
+import { consumerCursorOf, consumerOf } from '../../api/data/log-keys.ts';
 import { valueBytesOf } from '../../api/data/op-traits.ts';
 import { isReserved } from '../../api/data/reserved-keys.ts';
 import type { KvRequest, TxnOp, TxnRequest } from '../../api/index.ts';
@@ -25,10 +28,22 @@ const roomOf = ({ limitBytes, ledger }: QuotaState): number => Math.max(0, limit
 const quotasOf = (index: Index, op: TxnOp): readonly QuotaState[] =>
   (mayGrow(op) || op.kind === 'delete') && !isReserved(op.key) ? index.matching(chargedKeyOf(op)) : [];
 
-const withLimits = <Op extends TxnOp>(op: Op, quotas: readonly QuotaState[]): Op =>
-  quotas.length === 0
-    ? op
-    : { ...op, limits: quotas.map((quota) => ({ prefixBytes: quota.prefixBytes, roomBytes: roomOf(quota) })) };
+/**
+ * A consumer's cursor gains a digit now and then. If that were refused, its log could not be trimmed to make room. The
+ * allowance is too small to create the key.
+ */
+const minRoomOf = (op: TxnOp): number =>
+  op.kind === 'put' && consumerOf(asBuffer(op.key)) && consumerCursorOf(asBuffer(op.value)) ? op.key.length - 1 : 0;
+
+function withLimits<Op extends TxnOp>(op: Op, quotas: readonly QuotaState[]): Op {
+  if (quotas.length === 0) return op;
+  const minRoom = minRoomOf(op);
+  const limits = quotas.map((quota) => ({
+    prefixBytes: quota.prefixBytes,
+    roomBytes: Math.max(minRoom, roomOf(quota)),
+  }));
+  return { ...op, limits };
+}
 
 export function limitWrite({ index }: Pick<QuotaUsage, 'index'>, request: KvRequest): KvRequest {
   if (index === null || !mayGrow(request)) return request;

@@ -7,7 +7,7 @@
 
 import { every, type NodeId, type Timer } from '../../../raft/index.ts';
 import { SNAPSHOT_LEVEL, SNAPSHOT_LIMITS } from '../../api/data/snapshots.ts';
-import type { KeyRange, RequestContext } from '../../api/index.ts';
+import type { KeyRange, RequestContext, SnapshotRequest } from '../../api/index.ts';
 import { UNLIMITED } from '../../api/limits/allowance.ts';
 import { FairSet } from '../../api/limits/fair-set.ts';
 import { type Failure, fail, ok, type Result } from '../../api/result.ts';
@@ -19,7 +19,7 @@ import { LIST_RETRY } from '../snapshot-reads/replica-reads.ts';
 import type { SnapshotService } from '../snapshot-reads/snapshot-service.ts';
 import { awaitBudget, leaseViews, SnapshotOpening, TOO_FREQUENT } from './snapshot-opening.ts';
 import { TimeBudget } from './time-budget.ts';
-import { type PinnedSnapshot, type SnapshotPart, viewMethods } from './view-methods.ts';
+import { type PinnedSnapshot, type SnapshotAction, type SnapshotPart, viewMethods } from './view-methods.ts';
 
 const MAX_SNAPSHOTS = { perClient: 32, total: 256 } as const;
 /** Plain clients seldom release a snapshot. At its limit, a client loses one that it has not used for this long. */
@@ -41,6 +41,8 @@ export const expiredError = (reason: string): Failure =>
 
 interface Entry {
   readonly id: string;
+  readonly owner: string;
+  isHeld: boolean;
   readonly openedMs: number;
   /** Infinite while the snapshot is being opened. */
   usedMs: number;
@@ -78,7 +80,7 @@ export class SnapshotTable {
   }
 
   /** See `SnapshotsService.open`. */
-  async open(ranges: readonly KeyRange[], context: RequestContext): Promise<Result<string>> {
+  async open({ ranges, owner, isHeld }: SnapshotRequest, context: RequestContext): Promise<Result<string>> {
     const { self, clock, maps } = this.#snapshots.options;
     const error = maps.requireLevel(SNAPSHOT_LEVEL, 'a snapshot');
     if (error !== null) return { ok: false, error };
@@ -87,7 +89,14 @@ export class SnapshotTable {
     if (!this.#makeRoom(client) && !((await deadline.wait(REPLACEABLE_AFTER_MS)) && this.#makeRoom(client)))
       return TOO_MANY;
     const id = this.#options.randomBytes(16).toString('base64url') + Buffer.from(self).toString('base64url');
-    const entry: Entry = { id, openedMs: clock.monotonicMs(), usedMs: Number.POSITIVE_INFINITY, snapshot: null };
+    const entry: Entry = {
+      id,
+      owner,
+      isHeld,
+      openedMs: clock.monotonicMs(),
+      usedMs: Number.POSITIVE_INFINITY,
+      snapshot: null,
+    };
     this.#byId.set(id, entry);
     this.#entries.add(entry, client);
     this.#timer ??= every(clock, RENEWAL_MS, () => this.#renewViews());
@@ -104,18 +113,15 @@ export class SnapshotTable {
     }
   }
 
-  /**
-   * Asks the node that has opened the snapshot for its views, which counts as a use.
-   * @param isKept false to release the snapshot instead
-   */
-  async find(id: string, context: RequestContext, isKept = true): Promise<Result<PinnedSnapshot>> {
+  /** Asks the node that has opened the snapshot for its views. */
+  async find(id: string, action: SnapshotAction, context: RequestContext): Promise<Result<PinnedSnapshot>> {
     const { options } = this.#snapshots;
     const node = Buffer.from(id.slice(RANDOM_CHARS), 'base64url').toString();
     if (options.maps.map?.nodes.some(({ id }) => id === node) === false)
       return expiredError('its node is not in this cluster');
     const retry = new Retry(options, new Deadline(options.clock, context.timeoutMs, context.isCancelled), LIST_RETRY);
     do {
-      const result = await retry.request(node, viewMethods.use, () => ({ kind: 'use', id, isKept }) as const);
+      const result = await retry.request(node, viewMethods.use, () => ({ kind: 'use', id, action }) as const);
       if (result.kind === 'reply')
         return typeof result.value === 'string' ? expiredError(result.value) : ok(result.value);
       if (!this.responds(node)) return expiredError(`${node}, which has opened it, does not respond`);
@@ -125,7 +131,7 @@ export class SnapshotTable {
 
   /** Returns the views from which to read a range of a snapshot. */
   async viewsOf(id: string, range: KeyRange, context: RequestContext): Promise<Result<readonly SnapshotPart[]>> {
-    const found = await this.find(id, context);
+    const found = await this.find(id, 'read', context);
     if (!found.ok) return found;
     // The views have other keys too, but those were not pinned at one instant.
     const { start, end } = nameRange(range);
@@ -133,9 +139,9 @@ export class SnapshotTable {
     return fail('invalid_argument', 'the keys are not within the range for which the snapshot was opened');
   }
 
-  /** Succeeds also if the snapshot has expired. */
-  async release(id: string, context: RequestContext): Promise<Result<unknown>> {
-    const found = await this.find(id, context, false);
+  /** See `SnapshotsService.release`. */
+  async release(id: string, owner: string, context: RequestContext): Promise<Result<unknown>> {
+    const found = await this.find(id, { releasedBy: owner }, context);
     return !found.ok && found.error.code === 'snapshot_expired' ? ok(null) : found;
   }
 
@@ -148,11 +154,12 @@ export class SnapshotTable {
     for (const entry of [...this.#entries]) this.#remove(entry);
   }
 
-  #use({ id, isKept }: RequestOf<typeof viewMethods.use>): PinnedSnapshot | string {
+  #use({ id, action }: RequestOf<typeof viewMethods.use>): PinnedSnapshot | string {
     const entry = this.#byId.get(id);
     if (entry === undefined || entry.snapshot === null || this.#hasExpired(entry)) return EXPIRED;
-    if (isKept) this.#touch(entry);
-    else this.#remove(entry);
+    entry.isHeld ||= action === 'renew';
+    if (typeof action === 'string') this.#touch(entry);
+    else if (action.releasedBy === entry.owner) this.#remove(entry);
     return entry.snapshot;
   }
 
@@ -171,11 +178,14 @@ export class SnapshotTable {
     const isAtOwnLimit = entries.countOf(client) >= MAX_SNAPSHOTS.perClient;
     if (!isAtOwnLimit && entries.size < MAX_SNAPSHOTS.total) return true;
     const idleSinceMs = this.#snapshots.options.clock.monotonicMs() - REPLACEABLE_AFTER_MS;
+    const idle = [...entries].filter(
+      (entry) => entry.usedMs <= idleSinceMs && (!isAtOwnLimit || entries.clientOf(entry) === client),
+    );
+    const unheld = idle.find(({ isHeld }) => !isHeld);
+    // While a list's snapshot will soon be idle, the client waits for that one.
+    const hasUnheld = [...entries].some((entry) => !entry.isHeld && entries.clientOf(entry) === client);
     const victim =
-      (isAtOwnLimit ? undefined : entries.victimFor(client)) ??
-      [...entries].find(
-        (entry) => entry.usedMs <= idleSinceMs && (!isAtOwnLimit || entries.clientOf(entry) === client),
-      );
+      (isAtOwnLimit ? undefined : entries.victimFor(client)) ?? unheld ?? (hasUnheld ? undefined : idle[0]);
     if (victim !== undefined) this.#remove(victim);
     return victim !== undefined;
   }

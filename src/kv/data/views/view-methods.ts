@@ -33,6 +33,9 @@ const pinned = z.object({
 /** See `SnapshotService.isStuck`. */
 const locked = z.object({ kind: z.enum(['stuck', 'contended']) });
 
+const action = z.union([z.enum(['read', 'renew']), z.object({ releasedBy: z.string() })]);
+export type SnapshotAction = z.infer<typeof action>;
+
 export const viewMethods = {
   /** Pins a replica's present state. The response is null if the replica cannot do that now. */
   pin: snapshotMethod(
@@ -43,5 +46,5 @@ export const viewMethods = {
   /** Renews or releases views. */
   lease: snapshotMethod('lease', { ids: z.array(z.string()), isKept: z.boolean() }, z.null()),
   /** Goes to the node that has opened the snapshot. The response is the snapshot, or the reason why it has expired. */
-  use: snapshotMethod('use', { id: z.string(), isKept: z.boolean() }, z.union([snapshot, z.string()])),
+  use: snapshotMethod('use', { id: z.string(), action }, z.union([snapshot, z.string()])),
 };

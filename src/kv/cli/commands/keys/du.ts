@@ -4,16 +4,19 @@ import type { UsageView } from '../../../client/index.ts';
 import { booleanOption, ENC_OPTION, type GlobalOptions, timeoutMsOf, valueOption } from '../../args/options.ts';
 import { parseInteger, parseKey } from '../../args/values.ts';
 import { type Colors, print } from '../../common/output.ts';
-import { byteText, percentText, plural, printable } from '../../render/format.ts';
+import { byteText, percentText, plural, printable, shorten } from '../../render/format.ts';
 import { numeric, renderTable } from '../../render/table.ts';
 import { withClient } from '../with-client.ts';
 
 /** The longest timeout that a node accepts. */
 const EXACT_TIMEOUT_MS = 60_000;
 
+/** One long name would otherwise pad every row. JSON has the whole names. */
+const PREFIX_WIDTH = 100;
+
 async function render(colors: Colors, { keys, bytes, exact, folders, more }: UsageView): Promise<string> {
   const rows = folders.map((folder) => [
-    printable(Buffer.from(folder.prefix, folder.prefix_encoding)),
+    shorten(printable(Buffer.from(folder.prefix, folder.prefix_encoding)), PREFIX_WIDTH),
     String(folder.keys),
     byteText(folder.bytes),
     percentText(folder.bytes / bytes),

@@ -36,7 +36,6 @@ const MAY_BE_EMPTY: ReadonlySet<string> = new Set([
   'atomic',
   'fingerprint',
   'delimiter',
-  'snapshot',
 ]);
 
 export interface ListHead {
@@ -123,6 +122,8 @@ function parseFolders(query: Query): Parsed<Folders | undefined> {
 
 /** @param continued the snapshot that the cursor names. It counts, so that a loop can repeat `snapshot=true`. */
 function parseSnapshot(query: Query, continued: string | undefined): Parsed<ListHead['snapshot']> {
+  // An unset variable in a script must not turn into a list of the present state.
+  if (query.get('snapshot') === '') return fail('invalid_argument', 'snapshot is empty');
   const flag = flagParameter(query, 'snapshot');
   const given = flag.ok ? ok(undefined) : parseSnapshotId(query.get('snapshot')!);
   if (!given.ok) return given;

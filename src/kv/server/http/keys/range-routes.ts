@@ -78,20 +78,23 @@ const list = defineRoute({
   parse: parseList,
   // Anyone can forge a cursor, but `parseList` accepts only one within the bounds.
   permission: ({ bounds }) => [toRead(bounds)],
-  async run(kv, input, { context, respond }) {
+  async run(kv, input, { caller: { idempotencyScope: owner }, context, respond }) {
     const error =
       (input.hasFingerprint ? kv.requireLevel(RANGE_LEVEL, 'a fingerprint') : null) ??
       (input.hasFolders ? kv.requireLevel(SNAPSHOT_LEVEL, 'a delimiter') : null);
     if (error !== null) return respond(problemResponse(error, kv.epoch()));
     const startMs = performance.now();
-    const opened = input.snapshot === true ? await kv.snapshots.open([input.bounds], context) : ok(input.snapshot);
+    const opened =
+      input.snapshot === true
+        ? await kv.snapshots.open({ ranges: [input.bounds], owner, isHeld: false }, context)
+        : ok(input.snapshot);
     if (!opened.ok) return respond(problemResponse(opened.error, kv.epoch()));
     const snapshot = opened.value;
     const isNew = input.snapshot === true;
     if (isNew) context.timeoutMs = Math.max(1, Math.ceil(context.timeoutMs - (performance.now() - startMs)));
     const outcome = input.request === null ? EMPTY_PAGE : await kv.list({ ...input.request, snapshot }, context);
     // The client does not learn the id, so nobody else could release it.
-    if (isNew && outcome.kind === 'failed') await kv.snapshots.release(snapshot!, context);
+    if (isNew && outcome.kind === 'failed') await kv.snapshots.release(snapshot!, owner, context);
     respond(renderListOutcome({ ...input, snapshot }, outcome, kv.epoch()));
   },
 });

@@ -39,12 +39,17 @@ const open = defineRoute({
   path: '/v1/snapshots',
   summary: 'Open a snapshot of the keys in a range that the caller may read',
   query: BOUNDS_QUERY,
+  body: z.strictObject({}, 'the body must be empty; prefix, start and end are query parameters'),
   responses: () => ({ 201: json('Opened', snapshot) }),
   errors: ['invalid_key', 'key_too_large', 'upgrade_required'],
   parse: ({ query }) => parseBounds(query),
   permission: () => ['keys'],
   async run(kv, range, call) {
-    const opened = await kv.snapshots.open(readableParts(range, call.caller.principal!), call.context);
+    const { caller, context } = call;
+    const ranges = readableParts(range, caller.principal!);
+    const denial = ranges.length === 0 ? caller.check([toRead(range)]) : null;
+    const opened =
+      denial ?? (await kv.snapshots.open({ ranges, owner: caller.idempotencyScope, isHeld: true }, context));
     respondWith(kv, call, opened, (id) => ({ snapshot: id }), 201);
   },
 });
@@ -73,11 +78,13 @@ const release = defineRoute({
   name: 'snapshotRelease',
   method: 'DELETE',
   path: SNAPSHOT_PATH,
-  summary: 'Release a snapshot',
+  summary: 'Release a snapshot that this token has opened',
   responses: () => ({ 200: json('Released, now or earlier', snapshot) }),
   errors: [],
   run: async (kv, id, call) =>
-    respondWith(kv, call, await kv.snapshots.release(id, call.context), () => ({ snapshot: id })),
+    respondWith(kv, call, await kv.snapshots.release(id, call.caller.idempotencyScope, call.context), () => ({
+      snapshot: id,
+    })),
 });
 
 export const snapshotRoutes = [open, renew, release];
