@@ -273,7 +273,7 @@ test('runs a node on the published LevelDB if told to, and says so', async (cont
 
 test('can load every part that is imported on demand, such as trace export and S3', async () => {
   const chunks = readdirSync(LIB).filter(
-    (name) => name.endsWith('.js') && !/^(main|log-worker|script-worker|table-check-worker)\.js$/.test(name),
+    (name) => name.endsWith('.js') && !/^(main|[a-z-]+-worker)\.js$/.test(name),
   );
   expect(chunks).toEqual(expect.arrayContaining([expect.stringMatching(/^otlp-export/), expect.stringMatching(/^s3/)]));
   const script = 'for (const path of process.argv.slice(1)) await import(path)';

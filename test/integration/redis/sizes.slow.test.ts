@@ -194,8 +194,10 @@ describe('a large collection', () => {
     await client.run(['rpush', 'a', ...keys(2_000)], ['rpush', 'b', ...keys(2_000)]);
     for (const { disk } of cluster.machines.values()) disk.nearlyFull = true;
     await cluster.settle(sleep(cluster, 2_000));
+    // Both commands free space, which a full disk allows. The filler adds more than they free.
+    const filler = ['set', 'filler', 'x'.repeat(500_000)];
     for (const command of ['lpop a', 'rename a b'])
-      expect((await client.run('multi', 'llen a', command, 'exec')).at(-1)).toEqual(error(/^OOM/));
+      expect((await client.run('multi', 'llen a', command, filler, 'exec')).at(-1)).toEqual(error(/^OOM/));
     for (const { disk } of cluster.machines.values()) disk.nearlyFull = false;
     await cluster.settle(sleep(cluster, 15_000));
     expect(await client.run('llen b', 'lpop a', 'llen b')).toEqual([2_000, 'k0', 2_000]);
