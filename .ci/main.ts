@@ -53,6 +53,8 @@ const ENV = {
   ...process.env,
   PATH: `${TOOLS}/bin:${process.env['PATH']}`,
   E2E_PYTHON: `${TOOLS}/python/bin/python`,
+  // Go's race detector needs it.
+  CGO_ENABLED: '1',
   // Development and test clusters then fail to start instead of falling back to the published build.
   QUORATE_LEVELDB: 'patched',
   ...(flags.full && {
@@ -81,6 +83,7 @@ function stepsOf(part: Part): Step[] {
       return [
         { name: 'types', command: ['npm', 'run', 'typecheck'] },
         { name: 'lint', command: ['npm', 'run', 'lint'] },
+        { name: 'Python and Go', command: ['.ci/lint-python-and-go'] },
         { name: 'workflows', command: ['sh', '-c', 'actionlint .github/workflows/*.yml'] },
       ];
     case 'fast':

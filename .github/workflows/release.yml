@@ -71,6 +71,9 @@ jobs:
         with:
           node-version: 26
           package-manager-cache: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: '3.15'
       - run: echo "VERSION=${GITHUB_REF_NAME#v}" >> "$GITHUB_ENV"
       - run: npm ci --ignore-scripts
       - uses: actions/download-artifact@v5

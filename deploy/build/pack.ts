@@ -1,6 +1,6 @@
 /**
  * Packs the current build. Writes the server's package, its software bill of materials (SBOM), the client's package and
- * `SHA256SUMS` to the directory in the argument.
+ * `SHA256SUMS` to the directory in the first argument. `--wheel` adds the Python library, which needs `PYTHON` with pip.
  */
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -38,7 +38,7 @@ function stage(name: string, contents: Record<string, string>): string {
 }
 
 function stageServer(): string {
-  const paths = ['dist', 'deploy', ...DOCUMENTS, 'package-lock.json', '.npmrc'];
+  const paths = ['dist', 'deploy', 'clients', ...DOCUMENTS, 'package-lock.json', '.npmrc'];
   const directory = stage('quorate', Object.fromEntries(paths.map((path) => [path, path])));
   const { packages } = JSON.parse(readFileSync(join(ROOT, 'package-lock.json'), 'utf8'));
   const { scripts, devDependencies, ...published } = root;
@@ -82,6 +82,14 @@ function stageClient(): string {
   return directory;
 }
 
+/** Returns the wheel's name. */
+function buildWheel(): string {
+  const directory = stage('python', { '.': 'clients/python', LICENSE: 'LICENSE' });
+  const pip = ['-m', 'pip', 'wheel', '--quiet', '--no-deps', `--wheel-dir=${OUT}`, directory];
+  execFileSync(process.env['PYTHON'] ?? 'python3', pip, { stdio: 'inherit' });
+  return `quorate_client-${root.version}-py3-none-any.whl`;
+}
+
 const sbomOf = (directory: string): Sbom =>
   JSON.parse(npm(directory, 'sbom', '--sbom-format=cyclonedx', '--sbom-type=application', '--package-lock-only'));
 
@@ -109,6 +117,7 @@ try {
   const sbom = `quorate-${root.version}.cdx.json`;
   writeJson(join(OUT, sbom), withBundled(sbomOf(server)));
   const files = [`quorate-${root.version}.tgz`, `quorate-client-${root.version}.tgz`, sbom];
+  if (process.argv.includes('--wheel')) files.push(buildWheel());
   writeFileSync(join(OUT, 'SHA256SUMS'), files.map((name) => `${sha256(name)}  ${name}\n`).join(''));
   for (const name of [...files, 'SHA256SUMS']) console.log(join(OUT, name));
 } finally {

@@ -1,3 +1,7 @@
-module quorate/example
+module quorate.example/example
 
 go 1.27.0
+
+require quorate.example/quorate v0.0.0
+
+replace quorate.example/quorate => ../../clients/go

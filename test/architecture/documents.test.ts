@@ -6,7 +6,7 @@ import root from '../../package.json' with { type: 'json' };
 import { pathsBelow, readRepositoryFile as read } from '../support/repository.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
-const files = [...readdirSync(ROOT), ...['src', 'test', 'deploy', 'docs', 'examples'].flatMap(pathsBelow)];
+const files = [...readdirSync(ROOT), ...['src', 'test', 'deploy', 'docs', 'examples', 'clients'].flatMap(pathsBelow)];
 const exists = (...path: string[]): boolean => existsSync(join(ROOT, ...path));
 const words = new Set(files.filter((file) => /\.tsx?$/.test(file)).flatMap((file) => read(file).match(/\w+/g)));
 

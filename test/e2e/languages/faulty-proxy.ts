@@ -1,37 +1,42 @@
-/** Proxies in front of a cluster's nodes, which put an example program through the failures that it claims to handle. */
+/** Proxies in front of a cluster's nodes, which put a client through the failures that it claims to handle. */
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, request, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { pipeline } from 'node:stream';
 import type { ErrorCode } from '../../../src/kv/api/errors.ts';
 import { problemResponse } from '../../../src/kv/server/http/server/response.ts';
-import type { LocalNode } from '../support/local-cluster.ts';
 
-const STREAM = { 'Content-Type': 'text/event-stream; charset=utf-8' };
-
-function reject(res: ServerResponse, code: ErrorCode): void {
-  const { status, headers, body } = problemResponse({ code, detail: 'injected' }, 1);
-  res.writeHead(status, headers).end(body);
-}
-
-function forward(node: LocalNode, req: IncomingMessage, res: ServerResponse, respond: (from: IncomingMessage) => void) {
-  const upstream = request(node.http + req.url, { method: req.method, headers: req.headers }, respond);
-  upstream.on('error', () => res.destroy());
-  req.pipe(upstream);
+/** One request, and the ways to respond to it. */
+export interface Exchange {
+  readonly method: string;
+  readonly url: URL;
+  /** Forwards the request and its response. */
+  relay(): void;
+  /** Lets the node handle the request, and then closes the connection or responds with an error instead. */
+  lose(code?: ErrorCode): void;
+  reject(code: ErrorCode): void;
+  /** Responds with the start of an event stream, and closes it. */
+  stream(text: string): void;
 }
 
 export class FaultyProxy {
   readonly endpoints: string[] = [];
-  /** The node and the cursor of each request for a watch. */
-  readonly watches: { node: LocalNode; cursor: string }[] = [];
-  renewals = 0;
-  #transactions = 0;
+  /** The address to which each endpoint forwards. */
+  readonly targets: string[];
+  /** Each request for a watch, with its node's address. */
+  readonly watches: URL[] = [];
+  handle = (exchange: Exchange): void => exchange.relay();
+  /** While set, nothing passes in either direction, and no connection is closed. */
+  isCut = false;
   readonly #servers: Server[] = [];
 
-  static async start(nodes: readonly LocalNode[]): Promise<FaultyProxy> {
-    const proxy = new FaultyProxy();
-    for (const node of nodes) {
-      const server = createServer((req, res) => proxy.#handle(node, req, res)).listen(0, '127.0.0.1');
+  private constructor(targets: readonly string[]) {
+    this.targets = [...targets];
+  }
+
+  static async start(targets: readonly string[]): Promise<FaultyProxy> {
+    const proxy = new FaultyProxy(targets);
+    for (const index of targets.keys()) {
+      const server = createServer((req, res) => proxy.#receive(index, req, res)).listen(0, '127.0.0.1');
       await once(server, 'listening');
       proxy.#servers.push(server);
       proxy.endpoints.push(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
@@ -43,32 +48,32 @@ export class FaultyProxy {
     for (const server of this.#servers) server.close().closeAllConnections();
   }
 
-  #handle(node: LocalNode, req: IncomingMessage, res: ServerResponse): void {
-    const { pathname, searchParams } = new URL(req.url!, node.http);
-    const relay = (prelude = '') =>
-      forward(node, req, res, (from) => {
-        res.writeHead(from.statusCode!, from.headers).write(prelude);
-        pipeline(from, res, () => {});
-      });
-    if (pathname.endsWith('/renew')) this.renewals += 1;
-    if (pathname === '/v1/txn') {
-      const count = ++this.#transactions;
-      // The first two are applied, but their responses are lost.
-      if (count === 1) return forward(node, req, res, (from) => from.resume().on('end', () => res.destroy()));
-      if (count === 3)
-        return forward(node, req, res, (from) => from.resume().on('end', () => reject(res, 'outcome_unknown')));
-      if (count === 5) return reject(res, 'overloaded');
-      if (count === 6) return reject(res, 'no_leader');
-    }
-    if (pathname === '/v1/watch') {
-      const count = this.watches.push({ node, cursor: searchParams.get('cursor') ?? '' });
-      // Announces a key that does not exist, and that the program must discard again.
-      const put = (name: string) =>
-        `event: put\nid: ${name}\ndata: ${JSON.stringify({ key: searchParams.get('prefix') + name, value: 'x' })}\n\n`;
-      if (count === 1) return void res.writeHead(200, STREAM).end(`${put('expired')}event: put\nid: cut-off\n`);
-      if (count === 2) return reject(res, 'cursor_expired');
-      if (count === 3) return relay(`${put('interrupted')}event: reset\nid: reset\ndata: {}\n\n`);
-    }
-    relay();
+  #receive(index: number, req: IncomingMessage, res: ServerResponse): void {
+    if (this.isCut) return;
+    // Like many proxies, this resolves `.` and `..` in the path.
+    const url = new URL(req.url!, this.targets[index]);
+    if (url.pathname === '/v1/watch') this.watches.push(url);
+    const forward = (respond: (from: IncomingMessage) => void): void => {
+      const upstream = request(url, { method: req.method, headers: req.headers, agent: false }, respond);
+      req.pipe(upstream.on('error', () => res.destroy()));
+      res.on('close', () => upstream.destroy());
+    };
+    const reject = (code: ErrorCode): void => {
+      const { status, headers, body } = problemResponse({ code, detail: 'injected' }, 1);
+      res.writeHead(status, headers).end(body);
+    };
+    this.handle({
+      method: req.method!,
+      url,
+      reject,
+      lose: (code) => forward((from) => from.resume().on('end', () => (code ? reject(code) : res.destroy()))),
+      stream: (text) => res.writeHead(200, { 'Content-Type': 'text/event-stream', 'X-Quorate-Epoch': 1 }).end(text),
+      relay: () =>
+        forward((from) => {
+          res.writeHead(from.statusCode!, from.headers);
+          from.on('data', (chunk) => this.isCut || res.write(chunk));
+          from.on('close', () => this.isCut || (from.complete ? res.end() : res.destroy()));
+        }),
+    });
   }
 }

@@ -12,8 +12,22 @@ import quorate_api
 import requests
 from quorate_api import models as m
 from quorate_api.api.data import (
-    batch, delete, delete_prefix, get, head, lease_get, lease_grant, lease_renew, lease_revoke, list_, lock_acquire,
-    lock_get, lock_release, put, txn, update,
+    batch,
+    delete,
+    delete_prefix,
+    get,
+    head,
+    lease_get,
+    lease_grant,
+    lease_renew,
+    lease_revoke,
+    list_,
+    lock_acquire,
+    lock_get,
+    lock_release,
+    put,
+    txn,
+    update,
 )
 from quorate_api.types import File
 

@@ -1,4 +1,5 @@
 """Increments counters under redis-py's locks until its input ends, and prints each counter's number of rounds."""
+
 import json
 import sys
 from concurrent.futures import ThreadPoolExecutor

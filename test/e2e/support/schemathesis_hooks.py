@@ -1,4 +1,5 @@
 """Keeps generated requests from provoking legitimate failures, so that every 5xx status is a defect."""
+
 import os
 import re
 
