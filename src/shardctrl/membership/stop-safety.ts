@@ -116,7 +116,9 @@ export function stopRepair(view: StopView, group: GroupId, limits: MoveLimits): 
   // A member that is still running is the more likely to return. In a group of two, the node itself is replaced.
   const own = members.find((node) => inSameNode(node, view.node)) ?? view.node;
   const leaving = members.find((node) => !isRunning(node)) ?? members.find((node) => node !== own && !stays(node));
-  const remove = members.length < entry.replicas ? [] : [leaving ?? own];
+  // A group that is below its size grows instead, but only if that gives it a majority: the spare may be the last one.
+  const grows = members.length < entry.replicas && 2 * members.filter(stays).length >= members.length;
+  const remove = grows ? [] : [leaving ?? own];
   const to = placeReplica({ map, healthy: isSpare, limits }, group, entry, remove[0] ?? null);
   // A link may be about to come up, as after a restart.
   if (to === null) return lacksLinks ? 'wait' : null;

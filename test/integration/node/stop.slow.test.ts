@@ -3,7 +3,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.ts';
 import { MessageType } from '../../../src/raft/index.ts';
 import { FIRST_LEVEL } from '../../../src/shardctrl/index.ts';
-import { expectAll, expectSettled, fill, mapOf, membersOf } from '../../support/membership.ts';
+import { expectAll, expectSettled, fill, left, mapOf, membersOf } from '../../support/membership.ts';
 import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.ts';
 import { dropMessages } from '../../support/transport/raft-frames.ts';
 import { delayCheckpoints } from '../split/stalled-split.ts';
@@ -111,6 +111,18 @@ describe('a node on which a majority depends', () => {
     });
     for (const id of ['n2', 'n4', 'n5']) await cluster.start(id);
     await cluster.until(() => mapOf(cluster).controller.members.length === 5, 'the controller to grow again');
+  });
+
+  it('replaces a member of a controller that once had five, instead of adding a fourth', async () => {
+    const cluster = await filled({ nodes: 5, shards: 2 });
+    unwrap(await cluster.settle(cluster.node('n1').admin.removeNode({ id: 'n5' }, 8_000)));
+    await left(cluster, 'n5');
+    await cluster.until(() => membersOf(cluster, 0).length === 3, 'the controller to shrink');
+    await cluster.scheduler.runFor(5_000);
+    const [, ...leaving] = membersOf(cluster, 0);
+    await stop(cluster, ...leaving);
+    await cluster.until(() => cluster.leaderOf(0) !== null, 'a leader of the controller');
+    expect(membersOf(cluster, 0).filter((id) => leaving.includes(id))).toHaveLength(1);
   });
 
   it('aborts a move to a node that is gone', async () => {

@@ -536,7 +536,7 @@ export class SimNode extends SimMachine {
     // verification-results.ts checks these results.
     if (text.startsWith('scheduled verification found differences')) return true;
     // A removal on a full disk was interrupted. cluster-view.ts checks that it is repeated.
-    if (/^replica is damaged and was not started: the state is at index 0,/.test(text))
+    if (/^replica is damaged and was not started: the state (is at index 0,|has reverted)/.test(text))
       if (this.#durable.at(-1)!.isRemovingOnFullDisk(fields['group'] as GroupId)) return true;
     switch (this.#diskFault) {
       case 'corrupt':
