@@ -7,6 +7,7 @@
 
 import type { GroupId, NodeId } from '../../../raft/index.ts';
 import {
+  ALL_SLOTS,
   activeLevel,
   containsSlot,
   eachSlot,
@@ -27,6 +28,8 @@ import {
   type Tombstone,
   unionSlots,
 } from '../../../shardctrl/index.ts';
+import { slotOfRange } from '../../api/data/key-range.ts';
+import type { KeyRange } from '../../api/data/keys.ts';
 import { type ApiError, upgradeRequired } from '../../api/result.ts';
 import type { NodeLevels } from './node-levels.ts';
 
@@ -124,6 +127,12 @@ export class ShardMapCache {
   ownersOf(wanted: SlotRanges): ShardEntry[] {
     const hinted = new Set(Array.from(eachSlot(intersectSlots(this.#hinted, wanted)), (slot) => this.#owner[slot]!));
     return this.map?.shards.filter(({ id, slots }) => hinted.has(id) || intersectSlots(slots, wanted).length > 0) ?? [];
+  }
+
+  /** Returns the shards that can have keys of the range. */
+  ownersOfRange(range: KeyRange): GroupId[] {
+    const slot = slotOfRange(range);
+    return slot === null ? this.ownersOf(ALL_SLOTS).map(({ id }) => id) : [this.ownerOf(slot)];
   }
 
   /** Routes the slots to `shard`. `epoch` is from before the cutover; the hint is ignored if the map is newer. */

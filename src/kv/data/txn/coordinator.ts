@@ -15,7 +15,7 @@ import type { TxnCoordinator } from '../../cluster/executor/local-executor.ts';
 import type { KeyWriteWaiter } from '../../cluster/executor/proposer.ts';
 import { kvMachineOf, readState } from '../../cluster/replica/state-access.ts';
 import {
-  type Blocked,
+  BLOCKED_CAUSES,
   hasSmallRanges,
   isRefutable,
   LOCKED,
@@ -46,12 +46,10 @@ const MAX_RETRY_MS = 1_500;
 const MAX_ATTEMPTS = 16;
 const OVERLOADED: Proposed = { kind: 'rejected', reason: 'overloaded' };
 
-type Outcome = Blocked['cause'] | 'committed' | 'deferred' | 'rejected' | 'unknown';
+const OUTCOMES = ['committed', ...BLOCKED_CAUSES, 'deferred', 'rejected', 'unknown'] as const;
+type Outcome = (typeof OUTCOMES)[number];
 
-const noAttempts = (): Record<Outcome, number> => ({
-  ...{ committed: 0, locked: 0, slot_moving: 0, unreachable: 0, overloaded: 0 },
-  ...{ disk_full: 0, clock_unsynced: 0, deferred: 0, rejected: 0, unknown: 0 },
-});
+const zeroCounts = () => Object.fromEntries(OUTCOMES.map((outcome) => [outcome, 0])) as Record<Outcome, number>;
 
 function outcomeOf(result: MemberResult): Outcome {
   if (result.kind === 'blocked') return result.cause;
@@ -64,7 +62,7 @@ export class Coordinator implements TxnCoordinator {
    * Counts attempts by mode and outcome. `single` is one log entry. Across shards, `ordered` waits for locks, and
    * `parallel` does not.
    */
-  readonly attempts = { single: noAttempts(), parallel: noAttempts(), ordered: noAttempts() };
+  readonly attempts = { single: zeroCounts(), parallel: zeroCounts(), ordered: zeroCounts() };
   /** Counts the shared commits, and the transactions in them. */
   readonly shared = { commits: 0, members: 0 };
   readonly #options: CommitServices;

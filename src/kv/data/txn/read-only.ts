@@ -10,25 +10,8 @@
  */
 
 import type { GroupId } from '../../../raft/index.ts';
-import {
-  ALL_SLOTS,
-  NO_SLOTS,
-  type SlotRanges,
-  shardName,
-  slotOfKey,
-  slotsOf,
-  unionSlots,
-} from '../../../shardctrl/index.ts';
-import { slotOfRange } from '../../api/data/key-range.ts';
-import type {
-  ApiError,
-  KeyRange,
-  KvOutcome,
-  ReadKeysRequest,
-  RequestContext,
-  TxnOutcome,
-  TxnRequest,
-} from '../../api/index.ts';
+import { NO_SLOTS, type SlotRanges, shardName, slotOfKey, slotsOf, unionSlots } from '../../../shardctrl/index.ts';
+import type { ApiError, KvOutcome, ReadKeysRequest, RequestContext, TxnOutcome, TxnRequest } from '../../api/index.ts';
 import { MAX_NARROW_TXN_KEYS, MAX_TXN_KEYS, MAX_TXN_RESULT_BYTES } from '../../api/limits/cluster-limits.ts';
 import { Deadline } from '../../cluster/rpc/deadline.ts';
 import { Retry, type RetryPolicy } from '../../cluster/rpc/retry.ts';
@@ -239,10 +222,7 @@ export class ReadOnlyTransactions {
   #planParts(txn: TxnPart, parts: Parts): Slice[] {
     parts.clear();
     const { maps } = this.#snapshots.options;
-    const ownersOf = (range: KeyRange): GroupId[] => {
-      const slot = slotOfRange(range);
-      return slot === null ? maps.ownersOf(ALL_SLOTS).map(({ id }) => id) : [maps.ownerOf(slot)];
-    };
+    const ownersOf = maps.ownersOfRange.bind(maps);
     return split(txn, 0, ({ slot }) => maps.ownerOf(slot), ownersOf).map(({ shard, part }) => {
       const keys = keysOf(part);
       return {

@@ -26,7 +26,6 @@ import {
   type ShardPart,
   type TxnId,
   type Vote,
-  type WrittenPart,
   writtenNames,
 } from '../../storage/store/index.ts';
 import { LEADERSHIP_LOST, type Proposed } from './participant.ts';
@@ -174,7 +173,9 @@ export class SoloCommit {
 
     // If several shards write, the decision lists their keys in a manifest. After a shard has lost its majority, the
     // forced recovery uses the manifest to find transactions that survived only in part.
-    const written = voted.flatMap((part) => writtenPart(part, result.succeeded));
+    const branch = result.succeeded ? 'success' : 'failure';
+    const all = voted.map(({ shard, part, vote }) => ({ shard, index: vote.index, keys: writtenNames(part[branch]) }));
+    const written = all.filter(({ keys }) => keys.length > 0);
     const manifest = written.length > 1 ? { parts: written, startedMs: txn.startedMs } : undefined;
     const decision = { succeeded: result.succeeded, revision: commitRevision(voted), participants, manifest };
     const recorded = txn.idempotency === null ? null : result;
@@ -207,10 +208,4 @@ export class SoloCommit {
     );
     return outcome.kind === 'resolved' && outcome.wasPending;
   }
-}
-
-/** Returns the manifest's entry for a shard, or no entry if the chosen branch writes nothing there. */
-function writtenPart({ shard, part, vote }: ShardPart & { readonly vote: Vote }, succeeded: boolean): WrittenPart[] {
-  const keys = writtenNames(succeeded ? part.success : part.failure);
-  return keys.length === 0 ? [] : [{ shard, index: vote.index, keys }];
 }

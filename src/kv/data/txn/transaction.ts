@@ -3,7 +3,7 @@
  * attempts to commit, and ensures that no attempt commits after the transaction was reported as not applied.
  */
 import type { Clock, GroupId, Replica, Timer } from '../../../raft/index.ts';
-import { ALL_SLOTS, shardName } from '../../../shardctrl/index.ts';
+import { shardName } from '../../../shardctrl/index.ts';
 import { slotOfRange } from '../../api/data/key-range.ts';
 import type { KeyRange } from '../../api/index.ts';
 import type { Span } from '../../api/telemetry/tracing.ts';
@@ -109,8 +109,7 @@ export class Transaction {
   /** Returns the shards to which an attempt sends a range. The votes show whether they serve all of its slots. */
   ownersOf(range: KeyRange, maps: ShardMapCache): Set<GroupId> {
     const slot = slotOfRange(range);
-    if (slot !== null) return new Set([this.ownerOf(slot, maps)]);
-    return new Set([this.home.group, ...maps.ownersOf(ALL_SLOTS).map(({ id }) => id)]);
+    return new Set(slot === null ? [this.home.group, ...maps.ownersOfRange(range)] : [this.ownerOf(slot, maps)]);
   }
 
   /** True if the home seems to serve all keys and ranges. */

@@ -90,12 +90,13 @@ interface ServerOptions extends Components<'rpc' | 'host'> {
 export function serveTxnCommands(options: ServerOptions): void {
   options.rpc.serve(txnMethod, async ({ shard, command, wait }, _from, span) => {
     const replica = shard === CONTROLLER_GROUP ? undefined : options.host.get(shard);
+    // The caller then repeats the command at the current leader, which is safe even after an unknown outcome.
+    const redirect = () => ({ ok: false, leader: replica?.leaderNode ?? null }) as const;
+    if (!replica?.isReadyLeader) return redirect();
     // Copied, so that a waiting command does not retain the receive buffer.
-    const result = replica?.isReadyLeader && (await execute(options, replica, Buffer.from(command), wait, span));
-    // Otherwise the caller repeats the command at the current leader, which is safe even after an unknown outcome.
-    const reply =
-      result && result.kind !== 'unknown' && (result.kind === 'rejected' ? lastingRejection(result.reason) : result);
-    return reply ? { ok: true, value: encodeResult(reply) } : { ok: false, leader: replica?.leaderNode ?? null };
+    const result = await execute(options, replica, Buffer.from(command), wait, span);
+    const reply = result.kind === 'rejected' ? lastingRejection(result.reason) : result;
+    return reply === null || reply.kind === 'unknown' ? redirect() : { ok: true, value: encodeResult(reply) };
   });
 }
 

@@ -72,7 +72,7 @@ export type {
   WrittenPart,
 } from './format/txn-types.ts';
 export type { ListPage, ListRequest, LookupResult, NotServing } from './format/types.ts';
-export { type Blocked, LOCKED } from './format/types.ts';
+export { BLOCKED_CAUSES, type Blocked, LOCKED } from './format/types.ts';
 export { KvStateMachine } from './kv-state-machine.ts';
 export type { Export } from './migration/record-export.ts';
 export { SLOT_RESULTS } from './migration/slot-transitions.ts';

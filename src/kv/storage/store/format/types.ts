@@ -16,10 +16,19 @@ export interface Malformed {
   readonly detail: string;
 }
 
+export const BLOCKED_CAUSES = [
+  'locked',
+  'slot_moving',
+  'unreachable',
+  'overloaded',
+  'disk_full',
+  'clock_unsynced',
+] as const;
+
 /** A write or transaction met a temporary obstacle. It had no effect and may be retried. */
 export interface Blocked {
   readonly kind: 'blocked';
-  readonly cause: 'locked' | 'slot_moving' | 'unreachable' | 'overloaded' | 'disk_full' | 'clock_unsynced';
+  readonly cause: (typeof BLOCKED_CAUSES)[number];
   /** Where the obstacle is. Default: the shard that returned this result. */
   readonly shard?: number;
   /** The slot that the shard does not serve. */

@@ -19,20 +19,29 @@ export function loadRow(
   return load !== null;
 }
 
-/** Returns a query's result. The query is aborted at a missing row and called again after the load, on a later state. */
-export async function queryRows<T>({ loader }: StateRows, query: () => T): Promise<T> {
+/** Calls `load` until it has nothing more to wait for, and then `query`, while the loaded rows are still in memory. */
+export async function afterLoading<T>(
+  loader: StateRows['loader'],
+  load: (pins: RowPins) => Promise<void> | null,
+  query: () => T | Promise<T>,
+): Promise<T> {
   if (loader === undefined) return query();
   const pins = loader.newPins();
+  try {
+    for (let loading = load(pins); loading !== null; loading = load(pins)) await loading;
+    return query();
+  } finally {
+    pins.release();
+  }
+}
+
+/** Returns a query's result. The query is aborted at a missing row and called again after the load, on a later state. */
+export function queryRows<T>({ loader }: StateRows, query: () => T): Promise<T> {
   let result!: T;
   const run = (): void => {
     result = query();
   };
-  try {
-    for (let load = pins.attempt(run); load !== null; load = pins.attempt(run)) await load;
-    return result;
-  } finally {
-    pins.release();
-  }
+  return afterLoading(loader, (pins) => pins.attempt(run), loader === undefined ? query : () => result);
 }
 
 /** How many rows are loaded between two checks of their size. */

@@ -7,7 +7,7 @@ import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from 
 import { keysOf, type LockKey, rowKeyOf } from '../format/txn-keys.ts';
 import type { Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.ts';
 import { queryRecord, readRecord } from '../state/record-table.ts';
-import { loadInSteps, queryRows, type RowSteps, resultOf } from '../state/row-queries.ts';
+import { afterLoading, loadInSteps, queryRows, type RowSteps, resultOf } from '../state/row-queries.ts';
 import type { StoreState } from '../state/store-state.ts';
 import { admittedSteps, evaluate, getResult, type NotAdmitted, replay, TOO_MUCH_STORED } from './execute.ts';
 import { cutAtLimit } from './read-limit.ts';
@@ -26,22 +26,16 @@ function* neededSteps(state: StoreState, part: TxnPart, pins: RowPins, knownRevi
 }
 
 /** Returns the result of `query`, which runs once the records that `readPart` or `readKeys` needs are in memory. */
-export async function withRecords<T>(
+export function withRecords<T>(
   state: StoreState,
   part: TxnPart,
   query: () => T | Promise<T>,
   knownRevisions?: readonly number[],
 ): Promise<T> {
   const { loader } = state.rows;
-  if (loader === undefined || keysOf(part).every((key) => loader.isCached(rowKeyOf(key)))) return query();
-  const pins = loader.newPins();
-  const steps = (): RowSteps => neededSteps(state, part, pins, knownRevisions);
-  try {
-    for (let load = loadInSteps(pins, steps); load !== null; load = loadInSteps(pins, steps)) await load;
-    return query();
-  } finally {
-    pins.release();
-  }
+  const isCached = loader === undefined || keysOf(part).every((key) => loader.isCached(rowKeyOf(key)));
+  const load = (pins: RowPins) => loadInSteps(pins, () => neededSteps(state, part, pins, knownRevisions));
+  return afterLoading(isCached ? undefined : loader, load, query);
 }
 
 /** `keys` are those of the part. They must be served, and unlocked unless there is only one. */
