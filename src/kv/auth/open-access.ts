@@ -12,10 +12,6 @@ export const MAX_ROLLOUT_PAUSE_MS = 600_000;
 
 const MARKER = 'auth-required';
 
-/** Release 0.6.0 does not send `auth`, and sends `tokensLeftMs` only if it requires tokens. */
-const modeOf = (heartbeat: Heartbeat | null): AuthMode | undefined =>
-  heartbeat?.auth ?? (heartbeat?.tokensLeftMs === undefined ? undefined : 'required');
-
 interface OpenAccessOptions extends Components<'self' | 'clock' | 'maps' | 'liveness' | 'event'> {
   readonly hasAuth: boolean;
   readonly markers: Markers;
@@ -63,7 +59,7 @@ export class OpenAccess {
     // A node that only asks to join an existing cluster says nothing about that cluster.
     const isMember = heartbeat.clusterId !== null || this.#options.maps.map === null;
     this.#hasHeardMember ||= isMember;
-    if (this.#mode === 'open' && isMember && (modeOf(heartbeat) ?? 'open') !== 'open') this.#refuse();
+    if (this.#mode === 'open' && isMember && (heartbeat.auth ?? 'open') !== 'open') this.#refuse();
     else this.review();
   }
 
@@ -72,7 +68,7 @@ export class OpenAccess {
     const { self, clock, maps, liveness, markers, event } = this.#options;
     if (this.#mode === 'required' || maps.map === null) return;
     const members = maps.map.nodes.map(({ id }) => id);
-    const modeAt = (node: NodeId) => (node === self ? this.#mode : modeOf(liveness.lastHeartbeat(node)));
+    const modeAt = (node: NodeId) => (node === self ? this.#mode : liveness.lastHeartbeat(node)?.auth);
     const secured = members.filter((node) => modeAt(node) === 'required').length;
     const heard = members.filter((node) => modeAt(node) !== undefined).length;
     if (secured !== this.#rollout.secured) this.#rollout = { secured, changedMs: clock.monotonicMs() };

@@ -19,15 +19,12 @@ import { clusterJudgement, type Judgement } from './report/judge.ts';
 import type { Untested } from './report/run-record.ts';
 import { InputError } from './support/input-error.ts';
 import { setAccess } from './support/raw-http.ts';
-import type { Workload } from './workloads/workload.ts';
 
 type Options = ChaosOptions & { readonly cluster: ExistingCluster };
 
 export interface InitialState {
   readonly view: ClusterView;
   readonly map: MapView;
-  /** The selected workloads that need a higher feature level than the cluster has. */
-  readonly unsupported: readonly Workload[];
 }
 
 /** Returns a client that refuses any cluster but the one with this id, if it is given. */
@@ -44,7 +41,7 @@ export function connect(
  * Returns the state of the cluster, without changing it.
  * @throws InputError if it is unreachable, the token may not do what the run needs, or another reshard could interfere
  */
-export async function inspect({ cluster, background, seed, workloads }: Options): Promise<InitialState> {
+export async function inspect({ cluster, background, seed }: Options): Promise<InitialState> {
   const client = connect(cluster, cluster.clusterId, true);
   try {
     const view = await client.admin.cluster();
@@ -58,9 +55,8 @@ export async function inspect({ cluster, background, seed, workloads }: Options)
     if (background.includes('reshard') && view.balance?.auto)
       throw new Error("automatic balancing could move the same slots; turn it off with 'quorate balance --auto off'");
     const { level } = await client.admin.request('GET /v1/limits', {});
-    const unsupported = workloads.filter((workload) => (workload.level ?? NEWEST_LEVEL - 1) > level);
-    if (unsupported.length === workloads.length) throw new Error(`the workloads need a feature level above ${level}`);
-    return { view, map: await client.admin.map({ waitEpoch: view.epoch }), unsupported };
+    if (level < NEWEST_LEVEL - 1) throw new Error(`the workloads need a feature level above ${level}`);
+    return { view, map: await client.admin.map({ waitEpoch: view.epoch }) };
   } catch (error) {
     throw new InputError(`--endpoints: ${(error as Error).message}`);
   } finally {
@@ -96,14 +92,12 @@ export class ExistingTarget implements Target {
   readonly #client: QuorateClient;
   readonly #plans: Plans;
   readonly #log: UndoLog;
-  readonly #unsupported: readonly Workload[];
 
-  constructor(options: Options, { view, map, unsupported }: InitialState, journal: Journal, random: SeededRandom) {
+  constructor(options: Options, { view, map }: InitialState, journal: Journal, random: SeededRandom) {
     const { cluster, background, seed, out } = options;
     this.#options = options;
     this.#journal = journal;
     this.#random = random;
-    this.#unsupported = unsupported;
     this.prefix = newPrefix(seed);
     this.endpoints = cluster.endpoints;
     this.description = `the cluster ${view.cluster_id} at ${cluster.endpoints.map(withoutLogin).join(', ')}`;
@@ -134,10 +128,6 @@ export class ExistingTarget implements Target {
     return [
       ...(hasCommands && this.monitor.hasSeenFailure ? [] : [{ name: 'failures of nodes', reason }]),
       { name: 'redis', reason: 'this workload flushes databases, so it runs only on a local cluster' },
-      ...this.#unsupported.map(({ name, level }) => ({
-        name,
-        reason: `needs feature level ${level}; finalize the upgrade`,
-      })),
     ];
   }
 

@@ -123,8 +123,7 @@ async function runExisting(options: ChaosOptions & { cluster: ExistingCluster },
   const target = new ExistingTarget(options, state, journal, random);
   journal.progress(`testing ${target.description}, with keys under ${target.prefix}`);
   journal.progress(`if this run is killed, undo its changes with: quorate chaos cleanup ${out}`);
-  const workloads = options.workloads.filter((workload) => !state.unsupported.includes(workload));
-  return runOn(target, { ...options, workloads }, journal, ports);
+  return runOn(target, options, journal, ports);
 }
 
 function begin({ seed }: ChaosOptions, { interrupt, force, print }: ChaosPorts) {

@@ -1,7 +1,7 @@
 /** A plan's limits and the check of its previewed layout, as a plain HTTP client sees them. */
 import { describe, expect, it } from 'vitest';
 import type { HttpRequest } from '../../../src/kv/client/index.ts';
-import { CONTROLLER_GROUP, LEVEL_4 } from '../../../src/shardctrl/index.ts';
+import { CONTROLLER_GROUP } from '../../../src/shardctrl/index.ts';
 import { SimCluster } from '../../support/sim-cluster.ts';
 
 /** Slot 3300, of the hash tag `{b}`, belongs to s1. */
@@ -123,25 +123,6 @@ describe('if_layout', () => {
     );
     expect(responses.map(({ status }) => status).sort()).toEqual([202, 409]);
   });
-});
-
-it('starts plans before an upgrade is finalized, but refuses the new fields', async () => {
-  const { cluster, send } = await clusterWith({ level: LEVEL_4 });
-  const start = { ...MOVE, if_layout: (await send('POST move', { ...MOVE, dry_run: true })).layout };
-  expect(await send('POST move', start)).toMatchObject({ status: 202 });
-  await cluster.untilPlanEnds();
-  expect(await send('PUT reshard/p1/speed', { fast: true })).toMatchObject({ status: 200, fast: true });
-  for (const [route, body, feature] of [
-    ['POST move', { ...MOVE, if_layout: 'p1-0' }, 'if_layout'],
-    ['POST move', { ...MOVE, max_latency_ms: 20, dry_run: true }, 'latency limit'],
-    ['POST reshard', { shards: 3, max_latency_ms: 20 }, 'latency limit'],
-    ['PUT reshard/p1/speed', { max_latency_ms: 20 }, 'latency limit'],
-    ['PUT reshard/p1/speed', { max_rate_bytes: null }, 'copy limit'],
-  ] as const)
-    expect(await send(route, body)).toMatchObject({
-      code: 'upgrade_required',
-      detail: expect.stringContaining(feature),
-    });
 });
 
 it('previews a change of weight, and warns of a latency limit that the cluster misses at rest', {

@@ -184,13 +184,6 @@ it('applies to a node that was down while it was set, from its first write on', 
   }
 });
 
-it('needs feature level 5', async () => {
-  const { asRoot } = await secureCluster({ level: 4 });
-  const rejection = { code: 'upgrade_required', detail: expect.stringContaining('audit_writes') };
-  expect((await asRoot(SETTINGS, { audit_writes: ['a'] })).json()).toMatchObject(rejection);
-  expect((await asRoot('GET /v1/admin/settings')).json()).not.toHaveProperty('audit_writes');
-});
-
 async function startWithRedis() {
   const started = await startRedis({ auth: authSettings(CACHE_MS) });
   const { cluster, clients } = started;

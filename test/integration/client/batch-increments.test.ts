@@ -2,7 +2,6 @@
 import { expect, test } from 'vitest';
 import { type HttpRequest, type IncrOptions, OutcomeUnknown } from '../../../src/kv/client/index.ts';
 import { problem } from '../../kv/client/fake-cluster.ts';
-import { keysNamed } from '../scenarios/helpers.ts';
 import { loseResponse, simulate } from './tapped-client.ts';
 
 const increments = (count: number, options: IncrOptions & { by?: number } = {}) =>
@@ -81,13 +80,3 @@ test.for<IncrOptions>([{ idempotencyKey: false }, { timeoutMs: 400 }])(
       expect(mostInFlight).toBe(1);
     }),
 );
-
-test('still joins other writes after a node of release 0.6.0 has rejected an unordered batch', () =>
-  simulate(async ({ client, tap }) => {
-    tap.intercept = async (request, forward) => (isUnordered(request) ? problem(400, 'invalid_argument') : forward());
-    expect(valuesOf(await client.batch(increments(30)))).toEqual(upTo(30));
-    expect(tap.sent.some(isUnordered)).toBe(true);
-    tap.sent.length = 0;
-    await client.batch(keysNamed('a', 100).map((key) => ({ op: 'put', key, value: '' })));
-    expect(tap.sent.length).toBeLessThan(10);
-  }));

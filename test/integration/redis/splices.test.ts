@@ -1,7 +1,6 @@
 /** A command that changes part of a value logs only that part. */
 import { afterEach, expect, it, vi } from 'vitest';
 import { LocalExecutor } from '../../../src/kv/cluster/executor/local-executor.ts';
-import { LEVEL_4 } from '../../../src/shardctrl/index.ts';
 import { keys, start } from './helpers.ts';
 
 const FIELDS = keys(1_000, 'field').flatMap((field) => [field, 'value']);
@@ -37,12 +36,4 @@ it('sends the whole value if its expiry or type changes too', async () => {
   expect(await client.call('ttl l')).toBeGreaterThan(900);
   await client.run('multi', 'llen l', 'del l', ['sadd', 'l', ...keys(100)], 'exec');
   expect(await client.run('type l', 'scard l')).toEqual([{ '+': 'set' }, 100]);
-});
-
-it('sends the whole value below feature level 5', async () => {
-  const { client } = await start({ level: LEVEL_4 });
-  await client.call(['hset', 'h', ...FIELDS]);
-  const bytes = largestWrite();
-  expect(await client.call('hset h new 1')).toBe(1);
-  expect(bytes()).toBeGreaterThan(10_000);
 });

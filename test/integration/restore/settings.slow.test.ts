@@ -78,16 +78,15 @@ it('leaves out what the cluster would reject, and what it already has', async ()
   expect(cluster.controller().settings()).not.toHaveProperty('rebuildAfterSource');
 });
 
-it('reads the settings from a node of release 0.6.0, or continues with the last known ones', async () => {
+it('continues with the last known settings while they cannot be read', async () => {
   const { cluster, client, logs, follow, next } = await setUp();
   await cluster.settle(choose(client));
-  // Such a node has no quotas.
-  const { quotas: _, ...values } = (await cluster.settle(readSettings(client))).values;
-  const codes: Record<string, QuorateError['code']> = { 'GET /v1/admin/backup-settings': 'not_found' };
+  const { values } = await cluster.settle(readSettings(client));
+  const codes: Record<string, QuorateError['code']> = {};
   reject(client, codes);
   follow();
   expect((await next()).settings?.values).toEqual(values);
-  codes['GET /v1/admin/settings'] = 'permission_denied';
+  codes['GET /v1/admin/backup-settings'] = 'unavailable';
   await next();
   await next();
   expect((await next()).settings?.values).toEqual(values);

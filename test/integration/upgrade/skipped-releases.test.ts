@@ -95,6 +95,8 @@ it('rejects data requests and new plans until a paused plan is cancelled, and sa
     () => client.listPage({ prefix: '' }),
     () => client.txn().get('k').get('other').commit(),
     () => client.txn().put('k', 'lost').put('other', 'lost').commit(),
+    () => client.admin.request('PUT /v1/admin/settings', { audit_writes: ['k'] }),
+    () => client.admin.request('PUT /v1/admin/reshard/{id}/speed', { id, max_latency_ms: 20 }),
     () => client.grantLease({ ttl: '1m' }),
     () => client.admin.request('POST /v1/admin/backups', {}),
     () => client.admin.reshard({ shards: 4 }),

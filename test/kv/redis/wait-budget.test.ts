@@ -22,7 +22,7 @@ it.each([
 ])('holds back writes after a wide one for $cause', async ({ queuedMs, lateMs }) => {
   let nowMs = 0;
   const transact = async () => ({ kind: 'failed', error: UNKNOWN });
-  const kv = { transact, requireLevel: () => null, shardOf: () => 1, unreachableShards: () => [] };
+  const kv = { transact, shardOf: () => 1, unreachableShards: () => [] };
   const store = new Store(kv as unknown as KvService, 'id', () => nowMs, 1_024);
   const budget = new WaitBudget(store, () => nowMs);
   const wide = writeOf(10_000);

@@ -5,9 +5,6 @@
 import { addHash, digestText, hashPair } from '../format/digest.ts';
 import type { RangeCompare, Tally } from './keys.ts';
 
-/** The feature level that comparisons of ranges need. */
-export const RANGE_LEVEL = 5;
-
 /** Fingerprints are in clients' hands and in logs, so the hash must not change. */
 const SEED = 0x51c7a3d9;
 const revisionBytes = Buffer.alloc(8);

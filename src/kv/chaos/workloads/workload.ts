@@ -106,8 +106,6 @@ export interface Workload {
   readonly description: string;
   /** True if it cannot run on an existing cluster. */
   readonly needsTestbed?: boolean;
-  /** The feature level that an existing cluster must have reached. Default: that of the previous release. */
-  readonly level?: number;
   /** True if its invariant is not checked at all without the final reads. */
   readonly needsFinish?: boolean;
   /** True if its operations wait or fail on purpose, or take several requests. Latencies and error counts omit them. */

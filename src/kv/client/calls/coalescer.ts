@@ -109,8 +109,7 @@ export class Coalescer {
   readonly #queues = new Map<string, Queue>();
   #unmapped = 0;
   #mapWait: Promise<void> | null = null;
-  /** A node of release 0.6.0 rejects only unordered batches, which must not suspend the others. */
-  readonly #suspendedUntilMs = { ordered: Number.NEGATIVE_INFINITY, unordered: Number.NEGATIVE_INFINITY };
+  #suspendedUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(dispatcher: Dispatcher, directory: LeaderDirectory, clock: ClientClock) {
     this.#dispatcher = dispatcher;
@@ -126,8 +125,7 @@ export class Coalescer {
       plan.avoid === null &&
       plan.nominalMs >= MIN_TIMEOUT_MS &&
       (call.body?.length ?? 0) <= MAX_VALUE_BYTES;
-    const isSuspended = sinceMs < this.#suspendedUntilMs[call.isUnordered ? 'unordered' : 'ordered'];
-    if (!eligible || isSuspended) return this.#dispatcher.attempt(call, plan);
+    if (!eligible || sinceMs < this.#suspendedUntilMs) return this.#dispatcher.attempt(call, plan);
     return new Promise((resolve) => {
       const waiting = { call, plan, sinceMs, resolve };
       const shard = this.#directory.shardOf(call.slot!);
@@ -233,8 +231,7 @@ export class Coalescer {
     unsubscribe();
     if (classifyAttempt(attempt)?.retry === 'never') {
       // Nothing was applied, and the cause may lie with the node or with just one of the calls.
-      const order = all.some(({ call }) => call.isUnordered) ? 'unordered' : 'ordered';
-      this.#suspendedUntilMs[order] = this.#clock.monotonicMs() + SUSPEND_MS;
+      this.#suspendedUntilMs = this.#clock.monotonicMs() + SUSPEND_MS;
       for (const waiting of all) void this.#sendAlone(waiting);
       return;
     }

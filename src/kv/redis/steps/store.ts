@@ -35,7 +35,6 @@ import {
   MAX_TXN_RESULT_BYTES,
   REQUEST_TIMEOUT_MS,
 } from '../../api/limits/cluster-limits.ts';
-import { SPLICE_LEVEL } from '../../api/redis/redis-keys.ts';
 import { type Failure, fail, ok, type Result } from '../../api/result.ts';
 import { MIN_CACHED_BYTES } from '../keyspace/collection.ts';
 import { KEY_BYTES, MAX_WRITTEN_NAME_BYTES, stepBytesMax } from '../keyspace/limits.ts';
@@ -279,7 +278,7 @@ export class Store {
       const write = writes[0]!;
       const splice = condition.kind === 'revision' ? spliceOf(write, keys.get(write.name)) : null;
       const request: KvWrite =
-        splice !== null && this.kv.requireLevel(SPLICE_LEVEL, 'splice') === null
+        splice !== null
           ? { kind: 'splice', key: toBuffer(write.name), condition, idempotency, ...splice }
           : requestOf(write, condition, idempotency);
       const result = await this.#execute(request, context);

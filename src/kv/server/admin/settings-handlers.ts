@@ -45,8 +45,6 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
       },
       timeoutMs,
     ) {
-      const error = auditWrites === undefined ? null : context.maps.requireLevel(LEVEL_5, 'audit_writes');
-      if (error !== null) return { ok: false, error };
       const deadline = new Deadline(context.clock, timeoutMs);
       if (quotas !== undefined) {
         const set = quotas.map(({ prefix, limit_bytes: limitBytes }) => ({ prefix, limitBytes }));

@@ -6,7 +6,6 @@ import { isDeepStrictEqual } from 'node:util';
 import type * as z from 'zod';
 import { balanceRoutes } from '../../api/admin/balance.ts';
 import { BALANCE_PREFIX, type SettingsSnapshot, settingsRoutes, settingValues } from '../../api/admin/settings.ts';
-import { hasCode } from '../../client/errors.ts';
 import type { CallOptions, QuorateClient } from '../../client/index.ts';
 
 export interface SettingChange {
@@ -24,19 +23,8 @@ const SCHEMAS = new Map(
   Object.entries(settingValues<z.ZodType>(settingsRoutes.changeSettings.body.shape, BALANCE_SCHEMAS)),
 );
 
-/** @throws QuorateError. A node of release 0.6.0 or earlier responds to the `backup` role with `permission_denied`. */
-export async function readSettings({ admin }: QuorateClient, options: CallOptions = {}): Promise<SettingsSnapshot> {
-  try {
-    return await admin.request('GET /v1/admin/backup-settings', {}, options);
-  } catch (error) {
-    if (!hasCode(error, 'not_found')) throw error;
-  }
-  // The backup that precedes an upgrade is taken from nodes that lack the route above.
-  const view = await admin.request('GET /v1/admin/settings', {}, options);
-  const status = await admin.request('GET /v1/admin/balance', {}, options);
-  const balance = Object.fromEntries(Object.entries(status).filter(([name]) => name in BALANCE_SCHEMAS));
-  return { values: settingValues(view, balance), unset: [] };
-}
+export const readSettings = ({ admin }: QuorateClient, options: CallOptions = {}): Promise<SettingsSnapshot> =>
+  admin.request('GET /v1/admin/backup-settings', {}, options);
 
 /** Compares the settings of a backup with those of the cluster. */
 export async function planSettings(client: QuorateClient, saved: SettingsSnapshot): Promise<SettingChange[]> {

@@ -4,7 +4,6 @@
  */
 
 import type { SeededRandom } from '../../../../seeded-random.ts';
-import { LEVEL_5 } from '../../../../shardctrl/index.ts';
 import type { QuorateClient } from '../../../client/index.ts';
 import { type Call, type CheckEnvironment, type Checker, call, type Environment, required } from '../calls.ts';
 import type { Workload, WorkloadRun } from '../workload.ts';
@@ -242,7 +241,6 @@ export const LOG_APPENDS: Workload = {
   name: 'logs',
   description:
     'appends to logs, trims, deletes and consumes them; no position is reused, and no entry changes, is skipped or takes effect twice',
-  level: LEVEL_5,
   needsFinish: true,
   isUnmeasured: true,
   start: (context) => logs(context, context.movingTag),

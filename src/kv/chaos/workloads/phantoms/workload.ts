@@ -1,7 +1,6 @@
 /** Rounds of concurrent transactions that compare a range, while other requests insert and delete keys in it. */
 
 import { SeededRandom } from '../../../../seeded-random.ts';
-import { LEVEL_5 } from '../../../../shardctrl/index.ts';
 import type { QuorateClient } from '../../../client/index.ts';
 import { jsonOf } from '../../support/raw-http.ts';
 import {
@@ -115,7 +114,6 @@ export const PHANTOMS: Workload = {
   name: 'phantoms',
   description:
     'transactions that compare ranges, during inserts and deletes; the history must be strictly serializable',
-  level: LEVEL_5,
   isUnmeasured: true,
   start: (context) => phantoms(context, listsOf(context), context.movingTag),
   checker: phantomsChecker,

@@ -45,7 +45,7 @@ async function settingsToSave(client: CreateOptions['client'], isOptional: boole
   const { readSettings } = await import('../../../tools/backup/cluster-settings.ts');
   const { CONTROLLER_TIMEOUT_MS } = await import('../../../tools/backup/points/status-reporter.ts');
   return readSettings(client, isOptional ? { timeoutMs: CONTROLLER_TIMEOUT_MS } : {}).catch((error: unknown) => {
-    if (!(error instanceof QuorateError && (isOptional || error.code === 'permission_denied'))) throw error;
+    if (!(error instanceof QuorateError && isOptional)) throw error;
     warn(`the backup will lack the cluster's settings: ${error.message}`);
     return undefined;
   });

@@ -3,7 +3,6 @@ import {
   activeNodes,
   countNodes,
   isFinished,
-  LEVEL_5,
   type PlanState,
   parseShardName,
   parseSlots,
@@ -21,7 +20,7 @@ import { Deadline } from '../../../cluster/rpc/deadline.ts';
 import { cleanupStatus } from '../../../reshard/cleanup/cleanup-methods.ts';
 import { type AdminContext, controllerTimeout, downNodes, noPlan } from '../admin-context.ts';
 import { dryRunMove, dryRunReshard, prepareReshard, prepareUndo, type RequestedReshard } from './dry-run.ts';
-import { handlePlanRequest, latencyLimitError, proposePlanCommand } from './plan-request.ts';
+import { handlePlanRequest, proposePlanCommand } from './plan-request.ts';
 import { planView, receiptsView } from './plan-view.ts';
 import type { SplitSources } from './split-space.ts';
 
@@ -116,11 +115,7 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
 
     pausePlan: ({ id }, timeoutMs) => control(id, 'pause', timeoutMs),
     resumePlan: ({ id }, timeoutMs) => control(id, 'resume', timeoutMs),
-    setPlanSpeed: async ({ id, fast, max_latency_ms: maxLatencyMs, max_rate_bytes: maxRate }, timeoutMs) => {
-      const error =
-        latencyLimitError(context, maxLatencyMs) ??
-        (maxRate === undefined ? null : maps.requireLevel(LEVEL_5, 'a new copy limit for a plan that has started'));
-      if (error !== null) return { ok: false, error };
+    setPlanSpeed: ({ id, fast, max_latency_ms: maxLatencyMs, max_rate_bytes: maxRate }, timeoutMs) => {
       const speed = {
         ...(fast !== undefined && { fast }),
         ...(maxLatencyMs !== undefined && { maxLatencyMs }),

@@ -2,14 +2,13 @@
 import {
   type ControllerCommand,
   type Layout,
-  LEVEL_5,
   layoutChange,
   layoutTag,
   MAX_PAUSE_DEFAULT_MS,
   type PlanLimits,
 } from '../../../../shardctrl/index.ts';
 import type { PlanRequest, PlanView } from '../../../api/index.ts';
-import { type ApiError, layoutChanged, ok, type Result } from '../../../api/result.ts';
+import { layoutChanged, ok, type Result } from '../../../api/result.ts';
 import { Deadline } from '../../../cluster/rpc/deadline.ts';
 import { type AdminContext, controllerTimeout, latestMap, propose } from '../admin-context.ts';
 import { planView } from './plan-view.ts';
@@ -31,9 +30,6 @@ export async function handlePlanRequest(
   handle: (call: PlanCall) => Promise<Result<PlanView>>,
 ): Promise<Result<PlanView>> {
   const { dry_run: dryRun, if_layout: ifLayout } = request;
-  const layoutError = context.maps.requireLevel(LEVEL_5, 'if_layout');
-  const error = latencyLimitError(context, request.max_latency_ms) ?? (ifLayout === undefined ? null : layoutError);
-  if (error !== null) return { ok: false, error };
   const deadline = new Deadline(context.clock, timeoutMs);
   const limits = planLimits(request);
   const start = (command: StartCommand): Promise<Result<PlanView>> =>
@@ -45,9 +41,7 @@ export async function handlePlanRequest(
 
   // The layout is read before the plan is drafted. If it changes in between, the preview gets the older tag and its
   // start is refused. In the other order, an outdated preview could get a valid tag.
-  // Until the upgrade is finalized, a preview gets no tag, because its start could reach a node that rejects it.
-  const usesLayout = layoutError === null && (dryRun || ifLayout !== undefined);
-  const layout = usesLayout ? await checkedLayout(context, request, deadline) : null;
+  const layout = dryRun || ifLayout !== undefined ? await checkedLayout(context, request, deadline) : null;
   if (layout?.ok === false) return layout;
   const plan = await handle({ limits, deadline, start });
   return plan.ok && dryRun && layout !== null ? ok({ ...plan.value, layout: layoutTag(layout.value) }) : plan;
@@ -75,9 +69,6 @@ const planLimits = (request: PlanRequest): PlanLimits => ({
   ...(request.fast && { fast: true }),
   ...(request.max_latency_ms !== undefined && { maxLatencyMs: request.max_latency_ms }),
 });
-
-export const latencyLimitError = ({ maps }: AdminContext, maxLatencyMs: number | undefined): ApiError | null =>
-  maxLatencyMs === undefined ? null : maps.requireLevel(LEVEL_5, "a plan's latency limit");
 
 /** Proposes a command that starts or controls a plan, and returns the plan. */
 export async function proposePlanCommand(

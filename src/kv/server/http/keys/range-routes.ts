@@ -4,7 +4,6 @@ import * as z from 'zod';
 import { component, integerIn, keyEncoding, named } from '../../../api/admin/schemas.ts';
 import { toRead, toWrite } from '../../../api/auth/access.ts';
 import { itemSchema } from '../../../api/data/ops.ts';
-import { RANGE_LEVEL } from '../../../api/data/range-tally.ts';
 import { SNAPSHOT_LEVEL } from '../../../api/data/snapshots.ts';
 import type { DeleteRangeRequest, ListOutcome } from '../../../api/index.ts';
 import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.ts';
@@ -79,9 +78,7 @@ const list = defineRoute({
   // Anyone can forge a cursor, but `parseList` accepts only one within the bounds.
   permission: ({ bounds }) => [toRead(bounds)],
   async run(kv, input, { caller: { idempotencyScope: owner }, context, respond }) {
-    const error =
-      (input.hasFingerprint ? kv.requireLevel(RANGE_LEVEL, 'a fingerprint') : null) ??
-      (input.hasFolders ? kv.requireLevel(SNAPSHOT_LEVEL, 'a delimiter') : null);
+    const error = input.hasFolders ? kv.requireLevel(SNAPSHOT_LEVEL, 'a delimiter') : null;
     if (error !== null) return respond(problemResponse(error, kv.epoch()));
     const startMs = performance.now();
     const opened =

@@ -9,7 +9,7 @@ import { hasPrefix } from '../../../api/data/key-range.ts';
 import { isReadOnly } from '../../../api/data/keys.ts';
 import { mirrorOf } from '../../../api/data/mirror-keys.ts';
 import { opResultSchema, opSchema } from '../../../api/data/ops.ts';
-import { keysInRanges, RANGE_LEVEL } from '../../../api/data/range-tally.ts';
+import { keysInRanges } from '../../../api/data/range-tally.ts';
 import type { Compare, KvOutcome, KvRequest, KvService, Op, TxnOutcome, TxnRequest } from '../../../api/index.ts';
 import { READ_COPIES, UNLIMITED } from '../../../api/limits/allowance.ts';
 import {
@@ -116,8 +116,6 @@ export const txnRoute = defineRoute({
     // A transaction of many keys counts as several requests, or it would be a way around a role's rate limit.
     if (txn.limitsStoredBytes) context.allowance?.countOperations(Math.floor(longestList(txn) / MAX_NARROW_TXN_KEYS));
     if (txn.ranges !== undefined) {
-      const error = kv.requireLevel(RANGE_LEVEL, 'a comparison of a range');
-      if (error !== null) return respond(problemResponse(error, kv.epoch()));
       // Each range costs about as much as the pages that would list it.
       context.allowance?.countOperations(txn.ranges.length - 1 + Math.floor(keysInRanges(txn.ranges) / MAX_LIMIT));
     }
