@@ -48,7 +48,7 @@ const NONDETERMINISTIC_CALL =
   /^(new Date\(\)|(Date\.now|performance\.now|Math\.random|set(Timeout|Interval|Immediate)|random(UUID|Bytes))\()/;
 /** Helpers without dependencies, which any module may import directly. */
 const STANDALONE =
-  /^src\/(crc|file-system|node-internals|seeded-random|shardctrl\/model\/(slots|slot-ranges|feature-level|drain-check)|raft\/(byte-reader|sorted-rows|transport\/(address|worker-id)))\.ts$/;
+  /^src\/(crc|file-system|mutex|node-internals|seeded-random|shardctrl\/model\/(slots|slot-ranges|feature-level|drain-check)|raft\/(byte-reader|sorted-rows|transport\/(address|worker-id)))\.ts$/;
 
 /** Returns what a file imports (repository paths or package names) and the text of its calls. */
 function scan(file: string): { file: string; text: string; imports: string[]; calls: string[] } {

@@ -5,6 +5,7 @@
  * snapshot, one log record that names the new engine makes it atomic across crashes. A fork that fails is not retried,
  * because the source's engine has moved on.
  */
+import { Mutex } from '../../mutex.ts';
 import type { GroupId } from '../core/index.ts';
 import type { Fork, RecoveredGroup, StateEngine } from '../ports.ts';
 import { asError, isCorruption } from './context/corruption.ts';
@@ -30,7 +31,7 @@ export class Forker {
   readonly #environment: ReplicaEnvironment;
   readonly #host: ForkHost;
   /** Turning a checkpoint into a replica takes the event loop's time, so the forks of a node take turns. */
-  #lastTurn: Promise<unknown> = Promise.resolve();
+  readonly #mutex = new Mutex();
 
   constructor(environment: ReplicaEnvironment, host: ForkHost) {
     this.#environment = environment;
@@ -56,7 +57,7 @@ export class Forker {
     const engine = await this.#stage(source, fork, name);
     // Besides the blank engine, there may be a received snapshot that is not installed yet.
     const obsolete = (await this.#host.engineNames(group)).filter((other) => other !== name);
-    const isStarted = await this.#inTurn(async () => {
+    const isStarted = await this.#mutex.run(async () => {
       // A snapshot may have arrived first.
       if (engine === null || !isBlank(child)) return false;
       await this.#host.replace(child, forkedLog(fork, name, child.status()), engine);
@@ -89,7 +90,7 @@ export class Forker {
     try {
       const checkpoint = await engines.checkpoint(engine, name);
       staged = checkpoint;
-      await this.#inTurn(() => writeForkState(fork, checkpoint, clock));
+      await this.#mutex.run(() => writeForkState(fork, checkpoint, clock));
       return checkpoint;
     } catch (error) {
       // The checkpoint shares its files with the source.
@@ -98,11 +99,5 @@ export class Forker {
     }
     await staged?.close();
     return null;
-  }
-
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const done = this.#lastTurn.then(work);
-    this.#lastTurn = done.catch(() => undefined);
-    return done;
   }
 }

@@ -3,21 +3,17 @@
  * tracks the destinations that frozen batches are waiting for.
  */
 
+import { Mutex } from '../../mutex.ts';
 import type { GroupId } from '../../raft/index.ts';
 
 export class CutoverLock {
-  readonly #queues = new Map<GroupId, (() => void)[]>();
+  readonly #mutexes = new Map<GroupId, Mutex>();
   /** Outstanding Fence commands per destination. */
   readonly #pendingFences = new Map<GroupId, number>();
 
   /** Acquires the source's lock in FIFO order. Resolves to the release function. */
   acquire(source: GroupId): Promise<() => void> {
-    const queue = this.#queues.get(source);
-    if (queue === undefined) {
-      this.#queues.set(source, []);
-      return Promise.resolve(this.#releaser(source));
-    }
-    return new Promise((resolve) => queue.push(() => resolve(this.#releaser(source))));
+    return this.#mutexes.getOrInsertComputed(source, () => new Mutex()).acquire();
   }
 
   /** Counts `response` as an outstanding Fence command at `destination` until it settles. */
@@ -38,16 +34,5 @@ export class CutoverLock {
    */
   hasPendingFence(destination: GroupId): boolean {
     return this.#pendingFences.has(destination);
-  }
-
-  #releaser(source: GroupId): () => void {
-    let released = false;
-    return () => {
-      if (released) return;
-      released = true;
-      const next = this.#queues.get(source)?.shift();
-      if (next === undefined) this.#queues.delete(source);
-      else next();
-    };
   }
 }

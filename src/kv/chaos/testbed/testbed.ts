@@ -1,6 +1,7 @@
 /** A cluster of local processes, with the means to break their links, disks and clocks. */
 
 import { join } from 'node:path';
+import { Mutex } from '../../../mutex.ts';
 import { workerIdOf } from '../../../raft/transport/worker-id.ts';
 import type { SeededRandom } from '../../../seeded-random.ts';
 import type { Journal } from '../monitor/journal.ts';
@@ -8,7 +9,6 @@ import { PromiseCheck } from '../monitor/promise-check.ts';
 import type { Links } from '../network/links.ts';
 import { NamespaceLinks } from '../network/namespace-links.ts';
 import { ProxyLinks } from '../network/proxy-links.ts';
-import { Mutex } from '../support/mutex.ts';
 import { PortRange } from '../support/ports.ts';
 import { type DiskKind, Disks } from './disks.ts';
 import { FakeClocks } from './fake-clocks.ts';

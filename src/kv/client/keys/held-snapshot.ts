@@ -1,4 +1,5 @@
 /** Keeps a snapshot from expiring while the application works with it, and releases it afterwards. */
+import { Mutex } from '../../../mutex.ts';
 import { SNAPSHOT_LIMITS } from '../../api/data/snapshots.ts';
 import { childController, ignore, sleep } from '../abort.ts';
 import type { Call } from '../calls/call.ts';
@@ -17,8 +18,7 @@ export class HeldSnapshot {
   readonly #context: ClientContext;
   readonly #base: string;
   readonly #held: AbortController;
-  /** Each settles when the last call in that lane has ended. */
-  readonly #lanes: Promise<unknown>[] = [];
+  readonly #lanes = Array.from({ length: CONCURRENT_GETS }, () => new Mutex());
   #calls = 0;
 
   /** @param base the node that has opened it, which serves it fastest */
@@ -38,10 +38,7 @@ export class HeldSnapshot {
 
   /** Starts a call once few enough are in flight. */
   inTurn<T>(call: () => Promise<T>): Promise<T> {
-    const lane = this.#calls++ % CONCURRENT_GETS;
-    const result = (this.#lanes[lane] ?? Promise.resolve()).then(call);
-    this.#lanes[lane] = result.catch(ignore);
-    return result;
+    return this.#lanes[this.#calls++ % CONCURRENT_GETS]!.run(call);
   }
 
   /** Never rejects, and does nothing the second time. */

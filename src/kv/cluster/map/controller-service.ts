@@ -2,6 +2,7 @@
  * Serves the controller's RPC methods from this node's controller replica. Only the leader accepts proposals; any
  * member serves queries after a read barrier.
  */
+import { Mutex } from '../../../mutex.ts';
 import { type Clock, type Replica, type ReplicaHost, readBarrier } from '../../../raft/index.ts';
 import {
   CONTROLLER_GROUP,
@@ -87,7 +88,7 @@ export function serveController(options: ControllerServiceOptions): void {
     machine.auditedReceipts(plan, first, limit),
   );
 
-  let lastChecked: Promise<unknown> = Promise.resolve();
+  const checks = new Mutex();
   rpc.serve(controllerMethods.propose, async (request): Promise<LeaderResponse<ProposeResponse | LateResponse>> => {
     const { command, deadlineMs = Number.POSITIVE_INFINITY } = request;
     const replica = host.get(CONTROLLER_GROUP);
@@ -96,9 +97,7 @@ export function serveController(options: ControllerServiceOptions): void {
     const check = await prepareCheck(controllerMachineOf(replica), command);
     if (check === null) return proposeInTime(replica, command, deadlineMs, null);
     // Two drains may each fit alone but not together, so a command is checked only once the previous one is applied.
-    const response = lastChecked.then(() => proposeInTime(replica, command, deadlineMs, check()));
-    lastChecked = response.catch(() => {});
-    return response;
+    return checks.run(() => proposeInTime(replica, command, deadlineMs, check()));
   });
 
   async function proposeInTime(

@@ -1,4 +1,5 @@
 /** Configures, starts and stops the nodes of an embedded cluster. */
+
 import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -7,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
+import { Mutex } from '../../../mutex.ts';
 import { loadNodeConfig, type NodeConfig } from '../../config/config.ts';
 import { SETTINGS } from '../../config/config-settings.ts';
 import { type RunningNode, startNode } from '../start-node.ts';
@@ -28,7 +30,7 @@ export class NodeSet {
   readonly #directory: string;
   readonly #running = new Map<string, RunningNode>();
   #configs: readonly NodeConfig[] = [];
-  #lastChange: Promise<unknown> = Promise.resolve();
+  readonly #changes = new Mutex();
   #closing: Promise<void> | null = null;
 
   private constructor(directory: string) {
@@ -78,7 +80,7 @@ export class NodeSet {
   }
 
   close(): Promise<void> {
-    this.#closing ??= this.#lastChange.then(async () => {
+    this.#closing ??= this.#changes.run(async () => {
       await Promise.allSettled([...this.#running.values()].map((node) => node.close()));
       // On Windows, a file cannot be deleted while a virus scanner reads it.
       await rm(this.#directory, { recursive: true, force: true, maxRetries: 5 });
@@ -102,9 +104,7 @@ export class NodeSet {
     if (this.#closing !== null) throw new Error('the cluster is closed');
     const config = this.#configs.find((each) => each.id === id);
     if (config === undefined) throw new TypeError(`unknown node ${id}: the nodes are n1 to n${this.#configs.length}`);
-    const changed = this.#lastChange.then(() => change(config));
-    this.#lastChange = changed.catch(() => undefined);
-    return changed;
+    return this.#changes.run(() => change(config));
   }
 
   async #waitUntilReady(): Promise<void> {

@@ -2,7 +2,9 @@
  * Starts and stops listening on the ports that a node's workers share. `node:cluster` accepts the connections in the
  * supervisor, and passes them in turn to the workers that listen. Open connections are not affected.
  */
+
 import type { Server } from 'node:net';
+import { Mutex } from '../../../mutex.ts';
 import { stopAccepting } from '../../../node-internals.ts';
 
 export interface Port {
@@ -14,7 +16,7 @@ export class SharedPorts {
   isListening = false;
   readonly #ports: readonly Port[];
   /** A server must not be closed while it is starting to listen, so changes take turns. */
-  #lastChange: Promise<unknown> = Promise.resolve();
+  readonly #changes = new Mutex();
   #isFrozen = false;
 
   constructor(ports: readonly Port[]) {
@@ -23,7 +25,7 @@ export class SharedPorts {
 
   /** Rejects if a port cannot be opened. */
   set(listens: boolean): Promise<void> {
-    const change = this.#lastChange.then(async () => {
+    return this.#changes.run(async () => {
       if (this.#isFrozen || listens === this.isListening) return;
       for (const { server, listen } of this.#ports) {
         if (listens) await listen();
@@ -31,13 +33,11 @@ export class SharedPorts {
       }
       this.isListening = listens;
     });
-    this.#lastChange = change.catch(() => undefined);
-    return change;
   }
 
   /** Ends all changes, so that the servers can be closed. */
-  async freeze(): Promise<void> {
+  freeze(): Promise<void> {
     this.#isFrozen = true;
-    await this.#lastChange;
+    return this.#changes.run(() => {});
   }
 }

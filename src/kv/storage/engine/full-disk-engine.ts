@@ -7,6 +7,7 @@
  * space, the database is reopened and receives the rows from memory.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Mutex } from '../../../mutex.ts';
 import {
   type EngineOp,
   type EngineRange,
@@ -26,7 +27,6 @@ import { LevelEngine } from './level-engine.ts';
 import type { LevelReader } from './level-reader.ts';
 import { MemoryRows } from './memory-rows.ts';
 import { checkTable } from './recovery/table-check.ts';
-import { SerialQueue } from './serial-queue.ts';
 
 const POLL_MS = 200;
 /** A compaction that does not fit fails again after each reopening, so the pauses between them grow. */
@@ -56,7 +56,7 @@ export class FullDiskEngine implements StateEngine {
   #base: LevelEngine | LevelReader | null;
   /** The writes that the database lacks. Null unless the disk is full. */
   #buffer: MemoryRows | null = null;
-  readonly #bufferedWrites = new SerialQueue();
+  readonly #bufferedWrites = new Mutex();
   /** Settles once the writes that were passed to LevelDB have succeeded or are queued for the buffer. */
   #directWrites: Promise<unknown> = Promise.resolve();
   #queuedWrites = 0;

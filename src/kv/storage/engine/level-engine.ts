@@ -10,6 +10,7 @@ import { readdir, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { statVolume, syncDirectory, syncFile } from '../../../file-system.ts';
+import type { Mutex } from '../../../mutex.ts';
 import type {
   EngineOp,
   EngineRange,
@@ -34,7 +35,6 @@ import { Reclaimer } from './reclaim/reclaimer.ts';
 import { logNumber } from './recovery/log-repair.ts';
 import { type LevelManifest, readManifest } from './recovery/manifest.ts';
 import { markSuspect } from './recovery/table-check.ts';
-import type { SerialQueue } from './serial-queue.ts';
 import { sizeMarks } from './size-marks.ts';
 
 /** Less data than this needs no size marks. */
@@ -69,10 +69,10 @@ export interface LevelEngineOptions {
 
 /** What an engine shares with others. */
 interface SharedParts {
-  readonly flushes: SerialQueue;
+  readonly flushes: Mutex;
   /** The `compactRange` calls of flushes. Each occupies a libuv thread, often for much longer than its flush. */
-  readonly flushCalls: SerialQueue;
-  readonly reclaims: SerialQueue;
+  readonly flushCalls: Mutex;
+  readonly reclaims: Mutex;
   readonly writeBuffers: WriteBuffers;
 }
 

@@ -9,6 +9,7 @@ import { randomUUID } from 'node:crypto';
 import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { basename, join, sep } from 'node:path';
 import { renamePath, statVolume, syncDirectory, syncFile } from '../../../file-system.ts';
+import { Mutex } from '../../../mutex.ts';
 import {
   type FileExport,
   type FileImport,
@@ -31,7 +32,6 @@ import { logNumber, repairLevelLogs } from './recovery/log-repair.ts';
 import { type LevelManifest, readManifest } from './recovery/manifest.ts';
 import { rewriteLargeManifest } from './recovery/manifest-rewrite.ts';
 import { checkTables, SUSPECT } from './recovery/table-check.ts';
-import { SerialQueue } from './serial-queue.ts';
 import { ChunkWriter, readChunks, TableChecker } from './transfer/index.ts';
 
 const NAME = /^[a-z0-9-]+$/;
@@ -74,9 +74,9 @@ export interface LevelEnginesOptions extends Partial<EngineSizes> {
 class LevelEngines implements StateEngines {
   readonly #options: LevelEnginesOptions;
   readonly #writeBuffers: WriteBuffers;
-  readonly #flushes = Array.from({ length: CONCURRENT_FLUSHES }, () => new SerialQueue());
-  readonly #reclaims = new SerialQueue();
-  readonly #flushCalls = Array.from({ length: FLUSH_THREADS }, () => new SerialQueue());
+  readonly #flushes = Array.from({ length: CONCURRENT_FLUSHES }, () => new Mutex());
+  readonly #reclaims = new Mutex();
+  readonly #flushCalls = Array.from({ length: FLUSH_THREADS }, () => new Mutex());
   readonly #sizes: EngineSizes;
   /** Null while an engine is opening. */
   readonly #open = new Map<string, FullDiskEngine | null>();

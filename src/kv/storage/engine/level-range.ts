@@ -13,9 +13,9 @@
  */
 
 import { isUtf8 } from 'node:buffer';
+import { Mutex } from '../../../mutex.ts';
 import type { EngineRange, EngineRow } from '../../../raft/index.ts';
 import { type Db, type NativeSnapshot, type OpenIterator, openIterator, type RowIterator } from './level-binding.ts';
-import { SerialQueue } from './serial-queue.ts';
 
 const PAGE_ROWS = 1000;
 const PAGE_BYTES = 256 * 1024;
@@ -142,7 +142,7 @@ export class LevelView {
   /** An iterator has one direction. Only some views get a second, because every write takes a view. */
   readonly #isReversible: boolean;
   #reverseIterator: RowIterator | null = null;
-  readonly #reads = new SerialQueue();
+  readonly #reads = new Mutex();
   #refCount = 1;
   /**
    * Where the last read stopped: no rows exist in `[from, row)`. If it returned `row`, `from` is the next key after it.

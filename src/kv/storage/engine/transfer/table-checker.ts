@@ -5,12 +5,12 @@
 import { once } from 'node:events';
 import { basename } from 'node:path';
 import { parentPort, Worker } from 'node:worker_threads';
+import { Mutex } from '../../../../mutex.ts';
 import { lowerPriority } from '../background-priority.ts';
 import type { TableFile } from '../compression-ratio.ts';
 import { LevelFileError } from '../errors.ts';
 import { checkTable } from '../recovery/table-check.ts';
 import type { RowCheck } from '../recovery/table-format.ts';
-import { SerialQueue } from '../serial-queue.ts';
 
 const IDLE_MS = 10_000;
 /** The worker keeps few objects alive, so a larger young generation would only add resident memory. */
@@ -27,7 +27,7 @@ export function serveTableChecks(checkRow: RowCheck): void {
 
 export class TableChecker {
   readonly #url: URL;
-  readonly #queue = new SerialQueue();
+  readonly #queue = new Mutex();
   #worker: Worker | null = null;
   #idle: NodeJS.Timeout | undefined;
 
