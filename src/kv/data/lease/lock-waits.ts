@@ -45,10 +45,10 @@ export interface LockWaitsOptions extends StoreOptions {
   readonly failed: (error: unknown) => void;
 }
 
-/** Returns a line of JSON with the new holder, or with null if the event names none. */
-function encodeHolder(event: WatchEvent): string {
+/** Returns the new holder, or null if the event names none. */
+function holderOf(event: WatchEvent): LeaseAt | null {
   const item = event.kind === 'put' ? event.item : null;
-  return `${JSON.stringify(item?.lease === undefined ? null : { lease: item.lease, revision: item.revision })}\n`;
+  return item?.lease === undefined ? null : { lease: item.lease, revision: item.revision };
 }
 
 /**
@@ -110,16 +110,19 @@ export class LockWaits {
 
   async #watch(lock: AwaitedLock): Promise<void> {
     const filter = { kind: 'key', bytes: lock.name } as const;
-    const request = { filter, cursor: null, initial: false, omitsProgress: true, encode: encodeHolder };
     while (lock.waits.size > 0) {
+      // A stream carries only text. The holders are queued beside it, and one character for each wakes the loop below.
+      const holders: (LeaseAt | null)[] = [];
+      const encode = (event: WatchEvent): string => {
+        holders.push(holderOf(event));
+        return '.';
+      };
+      const request = { filter, cursor: null, initial: false, omitsProgress: true, encode };
       const opened = await this.#options.watch(request, background(TIMEOUT_MS));
       if (opened.ok) {
         lock.stream = opened.value;
-        while (lock.waits.size > 0) {
-          const lines = await opened.value.next();
-          if (lines === null) break;
-          for (const line of lines.trimEnd().split('\n')) {
-            const holder: LeaseAt | null = JSON.parse(line);
+        while (lock.waits.size > 0 && (await opened.value.next()) !== null) {
+          for (const holder of holders.splice(0)) {
             if (holder === null) lock.wake();
             else noteHolder(lock, holder);
           }
