@@ -128,7 +128,7 @@ export class Measurement {
     // Wake up for each due time even while there is a backlog, because responses may clear it at any moment.
     const nextDueMs = rate === 0 ? durationMs : Math.max(elapsedMs + 1, this.#dueMs(this.#next));
     const nextMs = Math.min(nextDueMs, elapsedMs < 0 ? 0 : nextIntervalMs(), durationMs);
-    this.#timer = this.#ports.clock.after(nextMs - this.#elapsedMs(), () => this.#tick(nextMs));
+    this.#timer = this.#ports.clock.after(Math.max(0, nextMs - this.#elapsedMs()), () => this.#tick(nextMs));
   }
 
   #sendDue(): void {

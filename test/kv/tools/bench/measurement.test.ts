@@ -116,3 +116,30 @@ it('stops sending at the signal, and waits for the requests in flight', async ()
   expect([sentMs.at(-1), inFlightAtEnd]).toEqual([2500, 0]);
   expect(total).toMatchObject({ succeeded: 251, durationMs: 2505 });
 });
+
+// Node.js prints a TimeoutNegativeWarning for a negative delay.
+it('sets no timer in the past if sending takes until after the next due time', async () => {
+  const time = new SimScheduler();
+  const delaysMs: number[] = [];
+  let sendingMs = 0;
+  const after = (delayMs: number, run: () => void) => {
+    delaysMs.push(delayMs);
+    return time.after(Math.max(1, delayMs), run);
+  };
+  const { finished } = new Measurement(
+    { rate: 1_000, warmUpMs: 0, durationMs: 100, concurrency: 1 },
+    {
+      clock: { monotonicMs: () => time.nowMs + sendingMs, after },
+      request: () => {
+        sendingMs += 5;
+        return new Promise((resolve) => time.after(1, () => resolve()));
+      },
+      busyMs: () => 0,
+      onInterval() {},
+    },
+    new AbortController().signal,
+  );
+  await time.runFor(1_000);
+  await finished;
+  expect(Math.min(...delaysMs)).toBe(0);
+});
