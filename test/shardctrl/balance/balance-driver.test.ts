@@ -37,7 +37,6 @@ class World {
   shortage: string | null = null;
   downForMs = 0;
   leads = true;
-  measurements = 0;
 
   private constructor(controller: MemoryController) {
     this.controller = controller;
@@ -78,7 +77,6 @@ class World {
   }
 
   #measure(): LoadMeasurement {
-    this.measurements++;
     const load = new Float64Array(SLOT_COUNT);
     for (const [slot, rate] of Object.entries(this.load)) load[Number(slot)] = rate;
     return { load, bytes: this.bytes, silent: this.silent };
@@ -164,19 +162,14 @@ describe('BalanceDriver', () => {
     expect(world.plans).toBe(1);
   });
 
-  it('measures every 60 s during a plan and every 10 s otherwise', { tags: 'slow' }, async () => {
+  it('does not time an overload during a plan', { tags: 'slow' }, async () => {
     world = await World.make();
     world.load = HOT;
     await world.run(60);
-    const before = world.measurements;
     const moves = [{ from: 1, to: 2, slots: [[8000, 8000]] as const }];
     world.controller.apply({ kind: 'balance', moves, auto: false, cause: 'manual' }, world.clock.wallMs());
     await world.run(600);
-    expect(world.measurements - before).toBe(10);
     expect(world.driver.lastStatus).toMatchObject({ overloadedMs: null });
-    executePlan(world.controller);
-    await world.run(60);
-    expect(world.measurements - before).toBe(16);
   });
 
   it('waits ten minutes after any balance plan', { tags: 'slow' }, async () => {

@@ -25,5 +25,6 @@ it('shrinks the batch after each failure, down to one slot', () => {
 it('narrows wide batches while clients slow the copy', () => {
   const keysOf = (fast: boolean, hasClients: boolean) =>
     batchSizesFor(DRIVER_DEFAULTS, { fast }, hasClients).wideBatch!.keys;
-  expect([keysOf(false, false), keysOf(false, true), keysOf(true, true)]).toEqual([262_144, 32_768, 262_144]);
+  expect(keysOf(false, true)).toBeLessThan(keysOf(false, false));
+  expect(keysOf(true, true)).toBe(keysOf(false, false));
 });

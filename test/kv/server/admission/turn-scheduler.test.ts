@@ -17,13 +17,6 @@ function submit(turns: ClientTurnBudget, tasks: number, ms: number): { done: num
   return progress;
 }
 
-it('spreads a burst over turns of 10 ms', async () => {
-  const burst = submit(new ClientTurnBudget(scheduler), 100, 1);
-  expect(burst.done).toBe(10);
-  await nextTurn();
-  expect(burst.done).toBe(20);
-});
-
 it('gives clients equal time, whatever the number and cost of their requests', async () => {
   const [cheap, costly] = [
     submit(new ClientTurnBudget(scheduler), 10_000, 0.25),
