@@ -272,9 +272,7 @@ test('runs a node on the published LevelDB if told to, and says so', async (cont
 });
 
 test('can load every part that is imported on demand, such as trace export and S3', async () => {
-  const chunks = readdirSync(LIB).filter(
-    (name) => name.endsWith('.js') && !/^(main|[a-z-]+-worker)\.js$/.test(name),
-  );
+  const chunks = readdirSync(LIB).filter((name) => name.endsWith('.js') && !/^(main|[a-z-]+-worker)\.js$/.test(name));
   expect(chunks).toEqual(expect.arrayContaining([expect.stringMatching(/^otlp-export/), expect.stringMatching(/^s3/)]));
   const script = 'for (const path of process.argv.slice(1)) await import(path)';
   await project.run(process.execPath, '--input-type=module', '-e', script, ...chunks.map((name) => join(LIB, name)));
