@@ -15,8 +15,8 @@ import { randomKey, randomValue } from './support/workload.ts';
 
 /** As in the batches of the load generator for etcd. */
 const BURST = 100;
-/** The younger cluster starts after this share of the periods, which leaves it time to warm up. */
-const YOUNG_FROM = 0.55;
+/** The younger cluster starts after this share of the periods. By default, it then ends just before its pruning begins. */
+const YOUNG_FROM = 0.3;
 
 const flags = readFlags(
   {

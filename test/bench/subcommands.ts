@@ -1,4 +1,4 @@
-/** The subcommands of `npm run bench`. A new one also gets a row in docs/operators/benchmarks.md. */
+/** The subcommands of `npm run bench`. */
 
 interface Subcommand {
   /** Relative to this folder. The module reads its own options, and runs when it is imported. */
@@ -29,6 +29,7 @@ export const SUBCOMMANDS: Readonly<Record<string, Subcommand>> = {
     about: 'batches, imports, counts, lists, deletions, verification and leases',
     tiny: '--keys 1000',
   },
+  libraries: { module: 'libraries/main', about: 'the Go and Python libraries', tiny: '--seconds 1 --rounds 1' },
   pruning: {
     module: 'pruning',
     about: 'the cost of writes while old records are pruned',

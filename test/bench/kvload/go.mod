@@ -5,7 +5,12 @@ go 1.27.0
 // The server to compare with: go build -o etcd go.etcd.io/etcd/server/v3
 tool go.etcd.io/etcd/server/v3
 
-require go.etcd.io/etcd/client/v3 v3.7.4
+require (
+	go.etcd.io/etcd/client/v3 v3.7.4
+	quorate.example/quorate v0.0.0
+)
+
+replace quorate.example/quorate => ../../../clients/go
 
 require (
 	github.com/beorn7/perks v1.0.1 // indirect

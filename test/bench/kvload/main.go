@@ -29,7 +29,7 @@ var (
 	name      = flag.String("workload", "put", "fill, put, get, batch, keyed-batch, rate-limit, txn-two, txn-ten, txn-shared, transfer, lock, watch, feed, quota, quota-put, or ycsb- and a, b, c, e or f")
 	keys      = flag.Int("keys", 10_000, "number of keys; write them first with the fill workload")
 	clients   = flag.Int("clients", 64, "concurrent clients, each bound to one endpoint")
-	shared    = flag.Bool("shared", false, "share one etcd client that balances over all endpoints instead")
+	shared    = flag.Bool("shared", false, "share one client of the system's library, which balances over all endpoints, instead")
 	replicas  = flag.Int("wait", 0, "replicas that must have each SET, by way of WAIT")
 	rate      = flag.Float64("rate", 0, "scheduled operations per second; 0 for as many as possible")
 	warmup    = flag.Duration("warmup", 500*time.Millisecond, "time before the measurement")
@@ -97,6 +97,8 @@ func connect(urls []string) (stores []store, err error) {
 	stores = make([]store, *clients)
 	for i := 0; i < len(stores) && err == nil; i++ {
 		switch {
+		case *system == "quorate" && *shared:
+			stores[i], err = sharedLibrary()
 		case *system == "quorate":
 			stores[i] = &quorate{address: strings.TrimPrefix(urls[i%len(urls)], "http://")}
 		case *system == "redis":
