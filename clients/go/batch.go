@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 )
@@ -16,20 +17,12 @@ const (
 	maxBatchBytes = 2 << 20
 )
 
+var ofOneOperation = []string{"invalid_body", "invalid_key", "key_too_large", "value_too_large", "permission_denied"}
+
 // Batch runs any number of operations, not atomically, and those on one key in order. It returns a result for each.
 // The error is not nil if any has failed other than with [ErrNotFound].
 func (c *Client) Batch(ctx context.Context, ops ...Op) ([]Result, error) {
-	results := make([]Result, 0, len(ops))
-	var failure error
-	for _, part := range divide(ops) {
-		if failure == nil {
-			results, failure = c.sendPart(ctx, part, results)
-			continue
-		}
-		for range part {
-			results = append(results, Result{Err: failure})
-		}
-	}
+	results, _ := c.sendParts(ctx, divide(ops), make([]Result, 0, len(ops)))
 	var first error
 	failures := 0
 	for _, result := range results {
@@ -64,6 +57,32 @@ func divide(ops []Op) (parts [][]Op) {
 		parts[len(parts)-1] = append(parts[len(parts)-1], op)
 	}
 	return parts
+}
+
+// sendHalving is like sendPart. If one operation makes a node refuse the whole request, it lets the others run.
+func (c *Client) sendHalving(ctx context.Context, ops []Op, earlier []Result) ([]Result, error) {
+	results, err := c.sendPart(ctx, ops, earlier)
+	refusal, ok := errors.AsType[*Error](err)
+	differs := func(result Result) bool { return !errors.Is(result.Err, refusal) }
+	if !ok || !slices.Contains(ofOneOperation, refusal.Code) || slices.ContainsFunc(results[len(earlier):], differs) {
+		return results, err
+	}
+	if len(ops) == 1 {
+		return results, nil
+	}
+	return c.sendParts(ctx, [][]Op{ops[:len(ops)/2], ops[len(ops)/2:]}, earlier)
+}
+
+// sendParts does not send the parts after one whose request has failed.
+func (c *Client) sendParts(ctx context.Context, parts [][]Op, results []Result) (_ []Result, err error) {
+	for _, part := range parts {
+		if err == nil {
+			results, err = c.sendHalving(ctx, part, results)
+		} else {
+			results = append(results, slices.Repeat([]Result{{Err: err}}, len(part))...)
+		}
+	}
+	return results, err
 }
 
 // sendPart appends a result for each operation. The error is that of a whole request.

@@ -89,11 +89,16 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// bound returns a context that also ends when the client is closed.
+// The deadline of a long operation must not become the timeout of each of its calls.
+type hiddenDeadline struct{ context.Context }
+
+func (hiddenDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }
+
+// bound returns the context for a long operation, which also ends when the client is closed.
 func (c *Client) bound(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(c.life, func() { cancel(ErrClosed) })
-	return ctx, func() { stop(); cancel(nil) }
+	return hiddenDeadline{ctx}, func() { stop(); cancel(nil) }
 }
 
 // persist repeats work through any outage. A client that has never connected fails: its endpoints may be wrong.
@@ -179,7 +184,8 @@ func (c *Client) send(ctx context.Context, call *call) (reply, error) {
 		} else if !last.Temporary() {
 			break
 		}
-		if ctx.Err() == nil && last.Code != "overloaded" {
+		// If the context's deadline is shorter than an attempt, its end is the only sign of a hung node.
+		if (ctx.Err() == nil || call.wait == 0) && last.Code != "overloaded" {
 			c.endpoints.suspect(call.node)
 		}
 		sleep(ctx, min(failed.retryAfter+retryDelay(failures), timeout-timeout/25-since(started)))

@@ -49,6 +49,7 @@ func (tx *Tx) run(work func(*Tx) error, release func()) (isDone bool, err error)
 	if err = work(tx); tx.err != nil && !errors.Is(err, tx.err) {
 		err = errors.Join(tx.err, err)
 	}
+	tx.hasEnded = true
 	var writes []Op
 	if err == nil {
 		writes, err = tx.mergedWrites()

@@ -29,6 +29,7 @@ type Tx struct {
 	snapshot       *View
 	snapshotPrefix string
 	hasReadPresent bool
+	hasEnded       bool
 }
 
 func newTx(ctx context.Context, client *Client) *Tx {
@@ -135,6 +136,9 @@ func (tx *Tx) fail(err error) error {
 }
 
 func (tx *Tx) write(op Op) {
+	if tx.hasEnded {
+		panic("quorate: the transaction has ended; use a Tx only within its function")
+	}
 	earlier := tx.writes[op.key]
 	if len(earlier) > 0 && (earlier[0].kind == "append") != (op.kind == "append") {
 		tx.fail(errorf("invalid_body", "a transaction cannot both append to the log %q and write its counter", op.key))

@@ -80,8 +80,8 @@ func (c *Client) Watch(ctx context.Context, options WatchOptions) iter.Seq2[Even
 }
 
 func (c *Client) watch(ctx context.Context, options WatchOptions, emit emitter[Event]) error {
-	var working time.Time
-	var isSynced, isQuiet, isStale bool
+	var outage time.Time
+	var hasBegun, isSynced, isQuiet, isStale bool
 	var emitErr error
 	last, failures := Event{Type: EventReset}, 0
 	if options.Cursor != "" {
@@ -89,8 +89,8 @@ func (c *Client) watch(ctx context.Context, options WatchOptions, emit emitter[E
 	}
 	receive := func(event Event) error {
 		// Every connection begins with one of these, even if its node then cannot serve it.
-		if working.IsZero() || (event.Type != EventSynced && event.Type != EventReset) {
-			working, failures = time.Now(), 0
+		if !hasBegun || (event.Type != EventSynced && event.Type != EventReset) {
+			hasBegun, outage, failures = true, time.Time{}, 0
 		}
 		isNews := true
 		switch event.Type {
@@ -116,9 +116,11 @@ func (c *Client) watch(ctx context.Context, options WatchOptions, emit emitter[E
 		case errors.Is(err, ErrCursorExpired) && options.Initial:
 			options.Cursor = ""
 		// An error before the first event is not retried, or a wrong endpoint would look like no changes.
-		case working.IsZero() || !isTemporary(err):
+		case !hasBegun || !isTemporary(err):
 			return err
-		case since(working) >= staleAfter && !isStale:
+		case outage.IsZero():
+			outage = time.Now()
+		case since(outage) >= staleAfter && !isStale:
 			isSynced, isStale = false, true
 			if err := emit(Event{}, stale(err)); err != nil {
 				return err

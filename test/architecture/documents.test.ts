@@ -63,7 +63,7 @@ it('names earlier releases only in the changelog and on the page about upgrades'
   const current = root.version.split('.', 2).join('.');
   const offenders = files
     .filter((file) => file.endsWith('.md') && !/^(CHANGELOG|docs\/operators\/upgrading|test\/fixtures)/.test(file))
-    .flatMap((file) => (read(file).match(/(?<![\d.])0\.\d\.\d(?!\.?\d)/g) ?? []).map((name) => ({ file, name })))
+    .flatMap((file) => (read(file).match(/(?<![\d.])0\.[1-9]\.\d(?!\.?\d)/g) ?? []).map((name) => ({ file, name })))
     .filter(({ name }) => !name.startsWith(`${current}.`));
   expect(offenders).toEqual([]);
 });

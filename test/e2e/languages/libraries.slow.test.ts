@@ -7,7 +7,17 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import root from '../../../package.json' with { type: 'json' };
 import { LocalCluster, until } from '../support/local-cluster.ts';
 import { Project, ROOT } from '../support/project.ts';
-import { buildGo, ENVIRONMENT, hasGo, NEEDS_GO, NEEDS_PYTHON, PYTHON, pythonHas, run } from './toolchains.ts';
+import {
+  buildGo,
+  ENVIRONMENT,
+  hasGo,
+  NEEDS_GO,
+  NEEDS_PYTHON,
+  PYTHON,
+  pythonHas,
+  run,
+  WITH_LIBRARY,
+} from './toolchains.ts';
 
 const project = new Project();
 let cluster: LocalCluster;
@@ -88,6 +98,13 @@ describe('Python', () => {
     await expectExampleToCount(PYTHON, [join(ROOT, 'examples/python/main.py')], installedIn('wheel'));
   });
 
+  it('copes with forks, cancellations and misuse', async ({ skip }) => {
+    skip(lacksPython, NEEDS_PYTHON);
+    await run(PYTHON, [join(import.meta.dirname, 'python_test.py'), '-q'], {
+      env: { ...WITH_LIBRARY, QUORATE_ENDPOINT: cluster.endpoints[0] },
+    });
+  });
+
   it("installs from a Git URL, and counts each entry once with the page's consumer", async ({ skip }) => {
     skip(lacksPython, NEEDS_PYTHON);
     cpSync(join(ROOT, 'clients'), project.path('repository/clients'), { recursive: true });
@@ -122,6 +139,11 @@ describe('Go', () => {
     const { stdout } = await run(await build('all', `${all}func check(err error) { if err != nil { panic(err) } }`));
     expect(stdout).toMatch(/^hello\n.*\n1: paid\n$/s);
     await expectExampleToCount(await buildGo(join(ROOT, 'examples/go'), project.path('example')), [], ENVIRONMENT);
+  });
+
+  it('passes its own tests with the race detector', async ({ skip }) => {
+    skip(!hasGo(), NEEDS_GO);
+    await run('go', ['test', '-race', '.'], { cwd: join(ROOT, 'clients/go'), env: ENVIRONMENT });
   });
 
   it("counts each entry once with the page's consumer", async ({ skip }) => {

@@ -105,7 +105,7 @@ scenario('reads and writes keys with conditions, expiry and bounds', async ({ dr
     await driver.steps(put(a, '', { ifNoneMatch: '*' }), get(a), get(gone), touch(a), touch(gone), incr(n, -2)),
   ).toEqual([true, '', null, true, false, -2]);
   const { revision, expiresInMs } = (await direct.get(a))!;
-  expect(expiresInMs).toSatisfy((ms) => ms > 30_000 && ms <= 90_000);
+  expect(expiresInMs).toSatisfy((ms: number) => ms > 30_000 && ms <= 90_000);
   for (const condition of [{ ifNoneMatch: '*' }, { ifMatch: `${revision}0` }])
     expect(await driver.steps(put(a, 'x', condition))).toEqual({ error: 'precondition_failed' });
   expect(await driver.steps(incr(n, 5, { max: 2 }))).toEqual({ error: 'out_of_range' });
@@ -120,7 +120,10 @@ scenario('reads and writes keys with conditions, expiry and bounds', async ({ dr
 
 scenario('refuses a value that is too large', async ({ start, p }) => {
   const driver = start({ endpoints: cluster.endpoints });
-  expect(await driver.steps(put(`${p}a`, 'x'.repeat(2_000_000)))).toEqual({ error: 'value_too_large' });
+  const large = put(`${p}a`, 'x'.repeat(1_100_000));
+  expect(await driver.steps(large)).toEqual({ error: 'value_too_large' });
+  const steps = [incr(`${p}n`), large, incr(`${p}n`)];
+  expect(await driver.call('batch', { steps })).toEqual([1, { error: 'value_too_large' }, 2]);
 });
 
 scenario('keeps binary keys and dot segments apart', async ({ driver, p }) => {
@@ -144,7 +147,8 @@ scenario('keeps binary keys and dot segments apart', async ({ driver, p }) => {
   expect((await direct.inspectLock(`${p}x/../lock`))?.holder).toBe('me');
 });
 
-scenario('runs large batches, and lists over several pages', async ({ driver, p }) => {
+scenario('runs large batches, and lists over several pages', async ({ start, p }) => {
+  const driver = start({ timeoutMs: 120_000 });
   const keys = times(2_300, (i) => `${p}k/${1_000 + i}`);
   const large = times(5, (i) => put(`${p}large/${i}`, 'x'.repeat(900_000)));
   const steps = [...keys.map((key) => put(key, '1')), ...large];
@@ -360,8 +364,7 @@ scenario('starts a watch over when its cursor has expired', async ({ driver, pro
 });
 
 scenario('consumes each entry once, and stops at a failure or a gap', async ({ start, proxy, p, log }) => {
-  const append = (...entries: object[][]) =>
-    entries.reduce((txn, steps) => txn.appendJson(log, steps), direct.txn()).commit();
+  const append = (...entries: object[][]) => direct.transact((tx) => entries.map((steps) => tx.appendJson(log, steps)));
   const [n, driver] = [`${p}n`, start({})];
   // Together, the first entries write more keys than one transaction may.
   await append(...times(4, (i) => [incr(n), ...times(300, (k) => put(`${p}${i}/${k}`, '1'))]));

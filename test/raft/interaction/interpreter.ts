@@ -1,6 +1,6 @@
 /**
  * Interprets the commands of data-driven tests against a group of cores. `settle` runs everything except time until the
- * group is idle; other commands perform single steps. See docs/design/raft.md for the command list.
+ * group is idle; other commands perform single steps.
  */
 import {
   type ConfChange,

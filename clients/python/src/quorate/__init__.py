@@ -8,7 +8,7 @@ from ._leases import Lease
 from ._locks import AsyncElection, Lock
 from ._logs import AsyncLog, Entry, LogInfo
 from ._ranges import AsyncView
-from ._results import Item, Result, TxnResult, Written
+from ._results import Item, TxnResult, Written
 from ._transact import AsyncTx
 from ._watch import Event
 
@@ -33,7 +33,6 @@ __all__ = [
     "LogInfo",
     "OutcomeUnknown",
     "QuorateError",
-    "Result",
     "Tx",
     "TxnResult",
     "View",

@@ -130,8 +130,8 @@ class Log(_Facade[AsyncLog]):
         follow: bool = True,
         stop: Flag | None = None,
     ) -> None:
-        def handle(entry: Entry, tx: AsyncTx) -> None:
-            _not_awaitable(handler(entry, Tx(tx)))
+        def handle(entry: Entry, tx: AsyncTx) -> object:
+            return _not_awaitable(handler(entry, Tx(tx)))
 
         run(self._inner.consume(name, handle, after=after, follow=follow, stop=stop))
 

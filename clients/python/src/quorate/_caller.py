@@ -89,6 +89,7 @@ class Caller:
         self.has_connected = False
         self.on_close: set[Callable[[], None]] = set()
         self._trust = trust
+        self._progress = Stopwatch()
         # The client stays with one endpoint until that fails. The order spreads the clients over the nodes.
         self._endpoints = random.sample(endpoints, len(endpoints))
         self.endpoint = self._endpoints[0]
@@ -132,11 +133,12 @@ class Caller:
             raise QuorateError("value_too_large", f"a request may have at most {_MAX_BODY} bytes")
         if call.timeout or call.wait:
             return await self._retry(call)
-        await self.runtime.begin_call(self.timeout)
-        try:
+        queued = Stopwatch()
+        async with self.runtime.turn:
+            # A long queue is no error while it advances. In an outage, its calls must not wait one after another.
+            if min(queued.seconds, self._progress.seconds) >= self.timeout:
+                raise QuorateError("unavailable", "the call was not sent, because the calls before it have failed")
             return await self._retry(call)
-        finally:
-            self.runtime.end_call()
 
     async def _retry(self, call: Call) -> httpx.Response:
         timeout, started = call.timeout or self.timeout, Stopwatch()
@@ -151,6 +153,8 @@ class Caller:
             endpoint, token = self.endpoint, self.tokens.current
             limit = min(max(timeout - started.seconds, timeout / 20), _MAX_ATTEMPT, max(_MIN_ATTEMPT, timeout / 3))
             outcome = await self._attempt(call, endpoint, token, limit)
+            if not (call.timeout or call.wait) and not (isinstance(outcome, _Failure) and outcome.error.temporary):
+                self._progress = call.sent
             if isinstance(outcome, httpx.Response):
                 return outcome
             error = outcome.error
@@ -191,16 +195,18 @@ class Caller:
         request = httpx.Request(call.method, url, headers=headers, content=call.body, extensions={"timeout": timeouts})
         call.sent = Stopwatch()
         try:
-            response = await self.runtime.send(request)
+            response = await self.runtime.send(request, call.stream)
             failure = self._check_origin(endpoint, response)
-            if call.stream and response.is_success and not failure:
-                timeouts["read"] = _MAX_SILENCE
-            else:
-                await self.runtime.read(response)
+            timeouts["read"] = _MAX_SILENCE
         except TRANSPORT_ERRORS as cause:
             error = QuorateError("unavailable", f"the request to {endpoint} failed: {cause!r}")
             untrusted = "CERTIFICATE_VERIFY_FAILED" in str(cause) and not self._trust.reload()
             failure = _Failure(error, not isinstance(cause, httpx.ConnectError | httpx.ConnectTimeout), untrusted)
+        except BaseException:
+            # If the application's own deadline is shorter than an attempt, this is the only sign of a hung node.
+            if not call.wait:
+                self.avoid(endpoint)
+            raise
         if failure is None and not response.is_success:
             failure = _rejection(response)
         if failure is None or failure.maybe_applied:
@@ -235,7 +241,6 @@ class Caller:
             request = httpx.Request("GET", f"{endpoint}/livez", extensions={"timeout": httpx.Timeout(limit).as_dict()})
             with suppress(*TRANSPORT_ERRORS):
                 response = await self.runtime.send(request)
-                await self.runtime.read(response)
                 if cluster := response.headers.get("x-quorate-cluster"):
                     clusters[endpoint] = cluster
                     if 2 * list(clusters.values()).count(cluster) > len(self._endpoints):

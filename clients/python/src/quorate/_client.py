@@ -4,7 +4,7 @@ import builtins
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from datetime import timedelta
-from typing import ClassVar, Self, Unpack, cast, overload
+from typing import Any, ClassVar, Self, Unpack, cast, overload
 from urllib.parse import urlsplit
 lazy import asyncio
 
@@ -16,7 +16,7 @@ from ._leases import DEFAULT_TTL, Keeper, Lease
 from ._locks import AsyncElection, Lock, hold
 from ._logs import AsyncLog
 from ._ranges import AsyncView, Range, open_view
-from ._results import Item, Result, TxnResult, Written
+from ._results import Item, TxnResult, Written
 from ._runtime import Asyncio, Flag, Runtime, settled
 from ._transact import AsyncTx, transact
 from ._watch import Event, OnStale, Watch, states
@@ -73,7 +73,7 @@ class AsyncClient(AsyncView):
         return self._caller.cluster_id
 
     async def close(self) -> None:
-        """Ends all streams, and closes the connections. Leases and locks that are still held count as lost."""
+        """Ends all streams, and closes the connections. Held leases and locks count as lost, and then expire."""
         await self._caller.close()
 
     async def put(self, key: Data, value: Data, **options: Unpack[op.PutOptions]) -> Written:
@@ -106,10 +106,10 @@ class AsyncClient(AsyncView):
         """Deletes the keys from `start` up to but excluding `end`, not atomically. Returns their number."""
         return await delete_pages(self._caller, "/v1/kv", Range(b"", to_key(start), to_key(end)).query())
 
-    async def batch(self, ops: Iterable[op.Op]) -> builtins.list[Result]:
+    async def batch(self, ops: Iterable[op.Op]) -> builtins.list[Any]:
         """Runs any number of operations, not atomically, and those on one key in order. Returns their results.
 
-        If any has failed, it raises `BatchError`, which has the results of the others.
+        Each is what the method of its name returns. If any has failed, it raises `BatchError`, which has all results.
         """
         return await batch(self._caller, ops)
 

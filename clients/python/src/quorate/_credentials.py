@@ -14,8 +14,8 @@ _MAX_OWNERS = 100_000
 
 
 def _checked(token: str) -> str:
-    if not re.fullmatch(r"\s*[!-~]+\s*", token):
-        raise ValueError("token: expected one word of visible ASCII characters")
+    if not isinstance(token, str) or not re.fullmatch(r"\s*[!-~]+\s*", token):
+        raise ValueError("token: expected a string with one word of visible ASCII characters")
     return token.strip()
 
 

@@ -29,9 +29,13 @@ class Keeper:
         self._interrupt: Callable[[], None] | None = None
         caller.tokens.remember(lease_id, grant.owner)
         caller.on_close.add(self._on_close)
-        # The deadline has a task of its own, so that a renewal that hangs cannot delay it.
-        caller.runtime.spawn(self._keep_renewing())
-        caller.runtime.spawn(self._watch_deadline())
+        try:
+            # The deadline has a task of its own, so that a renewal that hangs cannot delay it.
+            caller.runtime.spawn(self._keep_renewing())
+            caller.runtime.spawn(self._watch_deadline())
+        except BaseException:
+            self._end()
+            raise
 
     @classmethod
     async def grant(cls, caller: Caller, ttl: timedelta, near: bytes | None) -> Self:
@@ -54,8 +58,7 @@ class Keeper:
     async def revoke(self) -> None:
         """If the cluster is unavailable, the lease expires instead. After a loss, the wait for that is short."""
         timeout = min(self._caller.timeout, self.ttl) if self.held else 1
-        self._ended.set()
-        self._caller.on_close.discard(self._on_close)
+        self._end()
         with suppress(QuorateError):
             await self._caller.send(Call("DELETE", f"/v1/leases/{self.id}", lease=self.id, timeout=timeout))
 
@@ -73,6 +76,10 @@ class Keeper:
                 raise loss("lease_lost", f"{name} was lost: {self._why}")
         finally:
             await self.revoke()
+
+    def _end(self) -> None:
+        self._ended.set()
+        self._caller.on_close.discard(self._on_close)
 
     def _on_close(self) -> None:
         self.lose("the client was closed")

@@ -66,7 +66,7 @@ async def _acquire(caller: Caller, name: bytes, ttl: timedelta, wait: float, hol
                         raise LockTimeout("lock_held", f"the lock {name!r} was not free within {wait} s") from None
                     failures = 0
                 elif error.temporary and caller.has_connected and waited.seconds < wait:
-                    if failures == 0:
+                    if failures == 0 and not caller.closed:
                         logger.warning("waiting for the cluster: %s", error)
                     await caller.runtime.sleep(backoff(failures))
                     failures += 1
@@ -104,7 +104,7 @@ class AsyncElection:
             async for event in events:
                 previous = leader
                 if event.error:
-                    report_stale(event.error, on_stale)
+                    await report_stale(event.error, on_stale)
                 elif event.type == "put":
                     leader = self._holder(event.value)
                 elif event.type in ("delete", "expire", "reset"):

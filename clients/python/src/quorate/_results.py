@@ -28,16 +28,12 @@ class Written:
     version: int
 
 
-type Result = Item | Written | int | bool | None
-"""What the client's method for an operation returns."""
-
-
 @dataclass(frozen=True, slots=True)
 class TxnResult:
     succeeded: bool
     """Whether all conditions held."""
-    results: list[Result]
-    """One for each operation of the branch that ran."""
+    results: list[Any]
+    """For each operation of the branch that ran, what the client's method of its name returns."""
 
 
 def time_left(milliseconds: int | str | None) -> timedelta | None:

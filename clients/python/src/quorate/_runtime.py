@@ -4,19 +4,18 @@ The rest of the library is written once, as coroutines that wait only through a 
 block the thread instead of suspending, so `run` can complete such a coroutine without an event loop.
 """
 
+import os
 import random
 import ssl
 import threading
 import time
 from collections.abc import AsyncGenerator, Callable, Coroutine
-from contextlib import aclosing, asynccontextmanager, suppress
-from inspect import isawaitable
+from contextlib import aclosing, asynccontextmanager, nullcontext, suppress
+from inspect import isasyncgen, isawaitable, isgenerator
 from typing import Any, Protocol, cast
 lazy import asyncio
 
 import httpx
-
-from ._errors import QuorateError
 
 # Each watch and each waiting lock needs a connection, so a limit on connections could block a lease's renewal.
 # An idle connection is not reused for long, because a NAT may have forgotten it.
@@ -50,6 +49,9 @@ def backoff(failures: int, first: float = 0.02, longest: float = 1) -> float:
 
 async def settled(result: object) -> object:
     """Awaits the result of an application's function, which need not be async."""
+    # Its code would never run, and a consumer would pass its entries without handling them.
+    if isgenerator(result) or isasyncgen(result):
+        raise TypeError("the function must not be a generator, or return one")
     return await result if isawaitable(result) else result
 
 
@@ -62,15 +64,29 @@ def run[T](coroutine: Coroutine[Any, Any, T]) -> T:
     raise RuntimeError("a coroutine of the blocking client has suspended")
 
 
+def _is_stream(response: httpx.Response) -> bool:
+    return "text/event-stream" in response.headers.get("content-type", "")
+
+
 class Blocking:
     def __init__(self, tls: ssl.SSLContext) -> None:
-        self._transport = httpx.HTTPTransport(verify=tls, limits=_LIMITS)
+        self._tls = tls
+        self._transports: dict[int, httpx.HTTPTransport] = {}
+        # The number of the application's threads already limits its calls.
+        self.turn = nullcontext()
 
-    async def send(self, request: httpx.Request) -> httpx.Response:
-        return self._transport.handle_request(request)
+    def _transport(self) -> httpx.HTTPTransport:
+        """After a fork, the processes would read each other's responses from a shared connection."""
+        pid = os.getpid()
+        return self._transports.get(pid) or self._transports.setdefault(
+            pid, httpx.HTTPTransport(verify=self._tls, limits=_LIMITS)
+        )
 
-    async def read(self, response: httpx.Response) -> None:
-        response.read()
+    async def send(self, request: httpx.Request, stream: bool = False) -> httpx.Response:
+        response = self._transport().handle_request(request)
+        if not (stream and _is_stream(response)):
+            response.read()
+        return response
 
     async def chunks(self, response: httpx.Response) -> AsyncGenerator[bytes]:
         try:
@@ -78,12 +94,6 @@ class Blocking:
                 yield chunk
         finally:
             response.close()
-
-    async def begin_call(self, seconds: float) -> None:
-        """The number of the application's threads already limits its calls."""
-
-    def end_call(self) -> None:
-        pass
 
     def flag(self) -> Flag:
         return threading.Event()
@@ -100,35 +110,46 @@ class Blocking:
         yield lambda: None
 
     async def close(self) -> None:
-        self._transport.close()
+        self._transport().close()
 
 
 class Asyncio:
     def __init__(self, tls: ssl.SSLContext) -> None:
         self._transport = httpx.AsyncHTTPTransport(verify=tls, limits=_LIMITS)
-        self._calls = asyncio.Semaphore(_CONCURRENT_CALLS)
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self.turn = asyncio.Semaphore(_CONCURRENT_CALLS)
 
-    async def send(self, request: httpx.Request) -> httpx.Response:
-        return await self._transport.handle_async_request(request)
+    async def send(self, request: httpx.Request, stream: bool = False) -> httpx.Response:
+        async def exchange() -> httpx.Response:
+            response = await self._transport.handle_async_request(request)
+            if not (stream and _is_stream(response)):
+                await response.aread()
+            return response
 
-    async def read(self, response: httpx.Response) -> None:
-        await response.aread()
+        async def discard() -> None:
+            with suppress(httpx.TransportError, OSError):
+                await (await task).aclose()
+
+        self._loop = self._loop or asyncio.get_running_loop()
+        if self._loop is not asyncio.get_running_loop():
+            raise RuntimeError("an AsyncClient works only in the event loop that has first used it")
+        # httpx can leak the connection of a request that is cancelled, so the request runs until it ends by itself.
+        task, ended = self.spawn(exchange()), asyncio.Event()
+        task.add_done_callback(lambda _: ended.set())
+        try:
+            await ended.wait()
+        except asyncio.CancelledError:
+            self.spawn(discard())
+            raise
+        if task.cancelled():
+            raise httpx.ReadError("the client was closed")
+        return task.result()
 
     async def chunks(self, response: httpx.Response) -> AsyncGenerator[bytes]:
         async with aclosing(response):
             async for chunk in response.aiter_bytes():
                 yield chunk
-
-    async def begin_call(self, seconds: float) -> None:
-        try:
-            async with asyncio.timeout(seconds if self._calls.locked() else None):
-                await self._calls.acquire()
-        except TimeoutError:
-            raise QuorateError("overloaded", "the call was not sent, because earlier calls took too long") from None
-
-    def end_call(self) -> None:
-        self._calls.release()
 
     def flag(self) -> Flag:
         return asyncio.Event()
@@ -137,10 +158,11 @@ class Asyncio:
         with suppress(TimeoutError):
             await asyncio.wait_for(cast("asyncio.Event", unless or self.flag()).wait(), max(seconds, 0.001))
 
-    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         task = asyncio.create_task(work, name="quorate")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
+        return task
 
     @asynccontextmanager
     async def interruptible(self) -> AsyncGenerator[Callable[[], None]]:

@@ -10,7 +10,7 @@ from ._caller import TRANSPORT_ERRORS, Call, Caller, Stopped
 from ._errors import QuorateError, error_of
 from ._ranges import MAX_PAGE, AsyncView, Range
 from ._results import Item, item_of
-from ._runtime import Flag, Stopwatch, backoff
+from ._runtime import Flag, Stopwatch, backoff, settled
 from ._wire import IN_URL, in_url, key_of, value_of
 
 type OnStale = Callable[[QuorateError], object] | None
@@ -50,9 +50,10 @@ class Watch:
         self._stop = stop
 
     async def events(self) -> AsyncGenerator[Event]:
-        caller, working, failures = self._caller, None, 0
+        caller, failures = self._caller, 0
+        outage: Stopwatch | None = None
         last = Event("progress" if self._cursor else "reset", self._cursor)
-        is_synced = is_quiet = False
+        has_begun = is_synced = is_quiet = False
         with suppress(Stopped):
             while True:
                 caller.check(self._stop)
@@ -61,8 +62,8 @@ class Watch:
                         async for event in events:
                             caller.check(self._stop)
                             # Every connection begins with one of these, even if its node then cannot serve it.
-                            if working is None or event.type not in ("synced", "reset"):
-                                working, failures = Stopwatch(), 0
+                            if not has_begun or event.type not in ("synced", "reset"):
+                                has_begun, outage, failures = True, None, 0
                             match event.type:
                                 case "synced":
                                     is_news, is_synced = not is_synced, True
@@ -80,9 +81,9 @@ class Watch:
                     if error.code == "cursor_expired" and self._initial:
                         self._cursor = ""
                     # An error before the first event is not retried, or a wrong endpoint would look like no changes.
-                    elif working is None or not error.temporary:
+                    elif not has_begun or not error.temporary:
                         raise
-                    elif working.seconds >= _STALE_AFTER and last.type != "stale":
+                    elif (outage := outage or Stopwatch()).seconds >= _STALE_AFTER and last.type != "stale":
                         is_synced = False
                         yield (last := Event("stale", self._cursor, error=error))
                 await caller.runtime.sleep(backoff(failures), self._stop)
@@ -131,10 +132,10 @@ class Watch:
         return Event(kind, cursor, key, value, revision)
 
 
-def report_stale(error: QuorateError, on_stale: OnStale) -> None:
+async def report_stale(error: QuorateError, on_stale: OnStale) -> None:
     if on_stale is None:
         raise error
-    on_stale(error)
+    await settled(on_stale(error))
 
 
 async def states(
@@ -159,7 +160,7 @@ async def states(
                     raise
                 if started.seconds >= _STALE_AFTER:
                     started, revisions = Stopwatch(), None
-                    report_stale(error, on_stale)
+                    await report_stale(error, on_stale)
             await caller.runtime.sleep(backoff(failures), stop)
             failures += 1
 
@@ -168,7 +169,7 @@ async def states(
             async for event in events:
                 if event.error:
                     revisions = None
-                    report_stale(event.error, on_stale)
+                    await report_stale(event.error, on_stale)
                 is_synced = event.type == "synced" or (is_synced and event.type not in ("reset", "stale"))
                 if not is_synced or event.type == "progress" or (revisions is not None and _shows(revisions, event)):
                     continue

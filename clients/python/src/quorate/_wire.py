@@ -6,6 +6,8 @@ from collections.abc import Buffer, Mapping
 from datetime import timedelta
 from typing import Any
 
+from ._errors import QuorateError
+
 type Data = str | bytes | bytearray | memoryview
 """A key or a value. A `str` is stored as UTF-8."""
 
@@ -21,9 +23,10 @@ def to_bytes(data: Data) -> bytes:
 
 
 def to_key(key: Data) -> bytes:
-    if encoded := to_bytes(key):
-        return encoded
-    raise ValueError("a key must not be empty")
+    encoded = to_bytes(key)
+    if not 0 < len(encoded) <= 1024:
+        raise QuorateError("key_too_large" if encoded else "invalid_key", "a key must have 1 to 1,024 bytes")
+    return encoded
 
 
 def in_url(data: bytes) -> str:

@@ -1,12 +1,12 @@
 """Sends operations alone, as a batch or as a transaction."""
 
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from ._caller import Call, Caller, json_body, new_id
 from ._errors import BatchError, OutcomeUnknown, QuorateError, error_of, is_final, unknown_outcome
-from ._results import Result, TxnResult, result_of
+from ._results import TxnResult, result_of
 from ._runtime import Stopwatch, backoff
 from ._wire import IN_URL, in_url
 from .op import Condition, Op
@@ -14,6 +14,7 @@ from .op import Condition, Op
 _MAX_BATCH_OPS = 1000
 # A body may have 4 MiB, and base64 adds a third.
 _MAX_BATCH_BYTES = 2 << 20
+_OF_ONE_OPERATION = ("invalid_body", "invalid_key", "key_too_large", "value_too_large", "permission_denied")
 
 
 def _lease_of(ops: Iterable[Op]) -> str | None:
@@ -62,7 +63,9 @@ async def txn(
     otherwise: Iterable[Op] = (),
     idempotency_key: str | None = None,
 ) -> TxnResult:
-    then, otherwise = list(then), list(otherwise)
+    when, then, otherwise = list(when), list(then), list(otherwise)
+    if not all(isinstance(each, Condition) for each in when) or not all(isinstance(o, Op) for o in then + otherwise):
+        raise TypeError("txn: `when` takes conditions such as op.if_absent, and the branches operations such as op.put")
     body = {
         "compare": [each.json for each in when],
         "success": [each.json() for each in then],
@@ -100,15 +103,24 @@ def _requests(ops: Iterable[Op]) -> Iterator[list[Op]]:
         yield part
 
 
-async def batch(caller: Caller, ops: Iterable[Op]) -> list[Result]:
+def _has_code(result: object, failure: QuorateError) -> bool:
+    return isinstance(result, QuorateError) and result.code == failure.code
+
+
+async def batch(caller: Caller, ops: Iterable[Op]) -> list[Any]:
     results: list[Any] = []
-    failure = None
-    for part in list(_requests(ops)):
-        if failure:
-            results += [failure] * len(part)
-        else:
-            done, failure = await _send_part(caller, part)
-            results += done
+    failure: QuorateError | None = None
+    parts = deque(_requests(ops))
+    while parts:
+        part = parts.popleft()
+        done, failure = ([failure] * len(part), failure) if failure else await _send_part(caller, part)
+        if failure and failure.code in _OF_ONE_OPERATION and all(_has_code(each, failure) for each in done):
+            # One operation makes a node refuse the whole request. Halving finds it, and lets the others run.
+            failure = None
+            if len(part) > 1:
+                parts.extendleft([part[len(part) // 2 :], part[: len(part) // 2]])
+                continue
+        results += done
     if any(isinstance(each, QuorateError) for each in results):
         raise BatchError(results)
     return results
