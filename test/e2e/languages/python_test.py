@@ -64,16 +64,19 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
 
     async def test_cancelled_calls_leak_no_connections(self):
         async with AsyncClient(ENDPOINTS) as client:
-            before = len(os.listdir("/dev/fd"))
             for i in range(300):
                 call = asyncio.create_task(client.get("key"))
+                # Some cancellations must meet a connection that is being opened.
                 for _ in range(i % 30):
                     await asyncio.sleep(0)
                 call.cancel()
                 with suppress(asyncio.CancelledError):
                     await call
-                await client.get("key")
-            self.assertLess(len(os.listdir("/dev/fd")) - before, 8)
+            await client.get("key")
+            pool = client._caller.runtime._transport._pool
+            async with asyncio.timeout(20):
+                while not all(connection.is_idle() for connection in pool.connections):
+                    await asyncio.sleep(0.05)
 
     async def test_leaves_a_hung_node_despite_short_deadlines(self):
         async with AsyncClient(ENDPOINTS) as client:

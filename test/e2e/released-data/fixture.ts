@@ -58,6 +58,10 @@ export interface Facts extends Record<Phase, PhaseFacts> {
   readonly ancestor?: string;
   /** Absent below feature level 5. */
   readonly hasLevel5?: boolean;
+  /** Absent below feature level 6. */
+  readonly hasLevel6?: boolean;
+  /** Of each node. Default: 1. */
+  readonly workers?: number;
 }
 
 export interface FixtureCluster {

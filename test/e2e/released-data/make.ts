@@ -31,14 +31,19 @@ import {
   writeOnce,
   writeToHeldLock,
 } from './fixture.ts';
+import { writeLevel6 } from './level-6.ts';
 
 const OUT = join(FIXTURES, `data-${root.version}`);
 assert(!existsSync(OUT), `${OUT} exists, and the fixture of a release must never change`);
 
-const { cluster, client, redis, close } = await startFixtureCluster({
+const workers = 2;
+const started = await startFixtureCluster({
+  workers,
+  shards: 2,
   // The delay keeps the node's first drain from finishing before it is cancelled.
   launch: (id) => ({ environment: id === DRAINED.reusable ? { QUORATE_HTTP_UNREADY_DELAY_MS: '4000' } : {} }),
 });
+const { cluster, client, redis, close } = started;
 
 const whenPlan = (id: string, state: string) =>
   until(`plan ${id} to be ${state}`, 60_000, async () => (await client.admin.planStatus(id))?.state === state);
@@ -160,6 +165,7 @@ async function writeEveryKind(phase: Phase): Promise<PhaseFacts> {
   const receipt = await writeLevel3(phase);
   const level4 = await writeLevel4(phase);
   await writeLevel5(phase);
+  await writeLevel6(started, phase);
   const level2 = await writeLevel2(phase, lease);
   const tokens = { lockToken, token, revokedToken: revoked.token };
   return { cursor, textRevision: text.revision, lease, ...tokens, level2, receipt, level4 };
@@ -203,7 +209,8 @@ try {
   const flags = '--exclude=reserve --exclude=LOG --exclude=LOG.old --owner=0 --group=0 --numeric-owner --sort=name';
   for (const { id, dataDir } of cluster.nodes)
     execFileSync('tar', [...flags.split(' '), '-czf', join(OUT, `${id}.tar.gz`), '-C', dataDir, '.']);
-  const facts: Facts = { stoppedMs: Date.now(), clusterId, plan, ancestor, hasLevel5: true, applied, logged };
+  const levels = { hasLevel5: true, hasLevel6: true };
+  const facts: Facts = { stoppedMs: Date.now(), clusterId, plan, ancestor, ...levels, workers, applied, logged };
   writeFileSync(join(OUT, 'facts.json'), `${JSON.stringify(facts, null, 2)}\n`);
 } catch (error) {
   rmSync(OUT, { recursive: true, force: true });

@@ -24,6 +24,7 @@ import {
   writeOnce,
   writeToHeldLock,
 } from './fixture.ts';
+import { expectLevel6Phase, expectReadOnly, writeLevel6Once } from './level-6.ts';
 import { RELEASED } from './released.ts';
 
 const HOUR_MS = 3_600_000;
@@ -212,6 +213,10 @@ describe.each(RELEASED)('$name', ({ directory, facts, isNewest, start }) => {
       await expectLevel5Phase(started, phase);
       for (const plan of [facts.plan, facts[phase].level4!.cancelled])
         expect(await client.admin.planStatus(plan)).toMatchObject({ max_latency_ms: MAX_LATENCY_MS });
+      if (!facts.hasLevel6) continue;
+      await writeLevel6Once(started, phase);
+      await expectLevel6Phase(started, phase);
+      await expectReadOnly(started, phase);
     }
     if (facts.hasLevel5) await expectAudited(started, 'logged');
 
@@ -245,6 +250,7 @@ describe.each(RELEASED)('$name', ({ directory, facts, isNewest, start }) => {
       await expectPhase(started, written, facts[written]);
       await expectWritable(started, written, facts[written]);
       if (facts.hasLevel5) await expectLevel5Phase(started, written);
+      if (facts.hasLevel6) await expectLevel6Phase(started, written);
     }
   });
 
@@ -260,6 +266,9 @@ describe.each(RELEASED)('$name', ({ directory, facts, isNewest, start }) => {
       if (!facts.hasLevel5) continue;
       await expectLevel5Replayed(started, phase);
       await expectLevel5Phase(started, phase);
+      if (!facts.hasLevel6) continue;
+      await writeLevel6Once(started, phase);
+      await expectLevel6Phase(started, phase);
     }
     if (facts.hasLevel5) await expectAudited(started, 'logged');
   });

@@ -32,6 +32,8 @@ export const RELEASED = readdirSync(FIXTURES)
   .map((name, position, names) => {
     const directory = join(FIXTURES, name);
     const facts: Facts = JSON.parse(readFileSync(join(directory, 'facts.json'), 'utf8'));
-    const start = (options: LocalClusterOptions) => startAt(facts.stoppedMs, options);
+    // A cluster with `prepare` starts on the fixture's directories, and so needs their number of workers.
+    const start = (options: LocalClusterOptions) =>
+      startAt(facts.stoppedMs, { ...(options.prepare && { workers: facts.workers ?? 1 }), ...options });
     return { name, directory, facts, isOldest: position === 0, isNewest: position === names.length - 1, start };
   });
