@@ -201,6 +201,10 @@ func (c *Client) attempt(ctx context.Context, call *call, token string, limit ti
 	ctx, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(limit+call.wait, func() { cancel(errors.New("no response in time")) })
 	defer timer.Stop()
+	if call.wait == 0 {
+		call.node.inFlight.Add(1)
+		defer call.node.inFlight.Add(-1)
+	}
 	var connections atomic.Int32
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(httptrace.GotConnInfo) { connections.Add(1) },

@@ -1,6 +1,7 @@
 package quorate
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"math/rand/v2"
@@ -15,6 +16,7 @@ type endpoint struct {
 	base string
 	// Set from a failure until a probe succeeds, so that no call has to find out whether the node is back.
 	isSuspect atomic.Bool
+	inFlight  atomic.Int32
 }
 
 // endpoints spreads the calls over the nodes that work, and decides which cluster they are meant for.
@@ -56,8 +58,9 @@ func (e *endpoints) isOurs(cluster string) bool {
 	return cluster == e.clusterID()
 }
 
-// next returns the endpoint for an attempt. If all are suspects, it takes the one after the call's previous attempt.
-func (e *endpoints) next(previous *endpoint) *endpoint {
+// next returns the endpoint with the fewest calls in flight, so that a faster node gets more. If all others are
+// suspects, it takes the one after the call's previous attempt.
+func (e *endpoints) next(previous *endpoint) (best *endpoint) {
 	count := uint32(len(e.all))
 	first := e.turn.Add(1) % count
 	fallback := e.all[first]
@@ -65,11 +68,11 @@ func (e *endpoints) next(previous *endpoint) *endpoint {
 		each := e.all[(first+i)%count]
 		if each == previous {
 			fallback = e.all[(first+i+1)%count]
-		} else if !each.isSuspect.Load() {
-			return each
+		} else if !each.isSuspect.Load() && (best == nil || each.inFlight.Load() < best.inFlight.Load()) {
+			best = each
 		}
 	}
-	return fallback
+	return cmp.Or(best, fallback)
 }
 
 func (e *endpoints) suspect(node *endpoint) {
