@@ -1,6 +1,6 @@
 /**
- * Deletes keys that have been listed: for a range deletion, FLUSHDB and the trimming of a log. Each shard gets one
- * `delete_keys` command for its keys. Only the keys that this leaves over are routed one by one.
+ * Deletes keys that have been listed: for a range deletion, FLUSHDB and the trimming of a log. Each shard gets
+ * `delete_keys` commands for its keys. Only the keys that these leave over are routed one by one.
  *
  * An attempt can be delayed until after the response, and must then not delete a newer value. So each deletion names the
  * revision that was listed, which is cheaper than an idempotency key. See "Range deletion" in docs/design/routing.md.
@@ -36,6 +36,8 @@ export type Confirm = () => Promise<ApiError | null>;
 
 /** Covers a read and a commit on a busy cluster. A reservation normally ends much earlier, with its write. */
 const RESERVATION_MS = 500;
+/** The keys that one deletion has in flight, on all shards together. Another client's write may wait for all of them. */
+const KEYS_IN_FLIGHT = { total: 256, minPerShard: 64 };
 const NOT_ATTEMPTED: ApiError = { code: 'unavailable', detail: 'not attempted: earlier keys used up the timeout' };
 
 /**
@@ -81,19 +83,22 @@ class Deletion {
     const hasCommand = requireLevel(LEVEL_6, 'delete_keys') === null;
     // A repeated command does not tell which keys its first attempt has deleted, but the audit must record each.
     const groups = Map.groupBy(items, ({ key }) => (hasCommand && !isAudited(key) ? shardOf(key) : 'single'));
+    const size = Math.max(KEYS_IN_FLIGHT.minPerShard, Math.floor(KEYS_IN_FLIGHT.total / groups.size));
     await Promise.all(
-      [...groups].map(([shard, group]) => (shard === 'single' ? this.#deleteEach(group) : this.#deleteOnShard(group))),
+      [...groups].map(([shard, group]) =>
+        shard === 'single' ? this.#deleteEach(group) : this.#deleteOnShard(group, size),
+      ),
     );
     // Otherwise a key that is written all the time, such as a counter, would keep its old contents.
     const changed = this.#changed.splice(0);
     if (changed.length > 0) await (confirm ? this.#deleteReserved(changed, confirm) : this.#deleteAnyRevision(changed));
   }
 
-  /** A command ends early at large values. The next is sent only then, so that other writes wait for one at most. */
-  async #deleteOnShard(items: readonly KeyRevision[]): Promise<void> {
+  /** A command has `size` keys, and ends early at large values. The next is sent only then, so that other writes wait for one at most. */
+  async #deleteOnShard(items: readonly KeyRevision[], size: number): Promise<void> {
     const skipped: KeyRevision[] = [];
     for (let rest = items; rest.length > 0;) {
-      const writes = rest.map(({ key, revision }) => deleteAtRevision(key, revision));
+      const writes = rest.slice(0, size).map(({ key, revision }) => deleteAtRevision(key, revision));
       const outcome = await this.#options.propose(rest[0]!.key, { kind: 'delete_keys', writes }, this.#context);
       if (outcome.kind === 'failed') return this.#leave([...skipped, ...rest], outcome.error);
       if (outcome.result.kind !== 'batched') throw new Error(`invariant: delete_keys returned ${outcome.result.kind}`);
