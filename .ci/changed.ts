@@ -35,6 +35,7 @@ const importsOf = (test: string, text: string): string[] =>
  */
 function distance(test: string, imports: readonly string[], changed: string, catchers: readonly string[]): number {
   if (test === changed) return 0;
+  if (changed.startsWith('clients/') && test.startsWith('test/e2e/languages/')) return 1;
   const isCode = /^(src|deploy)\//.test(changed);
   if (catchers.includes(test) || (isCode && stemOf(test) === stemOf(changed))) return 1;
   if (imports.includes(changed)) return 2;

@@ -11,7 +11,6 @@ const MAIN_PATHS = [
   'test/e2e/embedded.',
   'test/e2e/failover.',
   'test/e2e/http-api.',
-  'test/e2e/languages/scenarios.',
   'test/e2e/monitoring.',
   'test/e2e/nodes.',
   'test/e2e/package.',

@@ -32,6 +32,10 @@ describe("the gate's test files", () => {
 describe('the slow tests of a change', () => {
   const testsOf = (...changed: string[]) => slowTestsOf(changed, rotatingFiles(testFiles()));
 
+  it('include the scenarios if a library has changed', () => {
+    expect(testsOf('clients/go/lease.go')).toContain('test/e2e/languages/scenarios.slow.test.ts');
+  });
+
   it('begin with a changed test, then those of the changed source, then those of its feature', () => {
     const tests = testsOf('src/kv/data/txn/shared-commit.ts', 'test/e2e/keyv.slow.test.ts');
     expect(tests[0]).toBe('test/e2e/keyv.slow.test.ts');

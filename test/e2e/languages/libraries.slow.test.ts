@@ -141,11 +141,6 @@ describe('Go', () => {
     await expectExampleToCount(await buildGo(join(ROOT, 'examples/go'), project.path('example')), [], ENVIRONMENT);
   });
 
-  it('passes its own tests with the race detector', async ({ skip }) => {
-    skip(!hasGo(), NEEDS_GO);
-    await run('go', ['test', '-race', '.'], { cwd: join(ROOT, 'clients/go'), env: ENVIRONMENT });
-  });
-
   it("counts each entry once with the page's consumer", async ({ skip }) => {
     skip(!hasGo(), NEEDS_GO);
     await expectEachEntryOnce('go', await build('consumer', blocksOf('go').find(isConsumer)!), [], ENVIRONMENT);

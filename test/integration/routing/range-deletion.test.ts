@@ -50,6 +50,17 @@ it('sends one command to each shard, and routes no key by itself', async () => {
   expect(await keysLeft(cluster)).toEqual([]);
 });
 
+it('divides a full page among several commands, between which other writes can pass', async () => {
+  const cluster = await start({ shards: 1 });
+  await fill(
+    cluster,
+    Array.from({ length: 900 }, (_, i) => `p/more/${i}`),
+  );
+  const { admitted } = cluster.node('n1').router;
+  expect((await call(cluster, 'n1', DELETE)).json()).toEqual({ deleted: 920, more: false });
+  expect(cluster.node('n1').router.admitted - admitted).toBeGreaterThan(2);
+});
+
 it('returns the first result to a late duplicate, also after a split and a failover', { tags: 'slow' }, async () => {
   const cluster = await start({ shards: 1 });
   expect(await remove(cluster)).toEqual({ deleted: 20, more: false });
