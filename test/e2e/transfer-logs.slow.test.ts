@@ -30,8 +30,8 @@ test('continues a log after an export during which it grew, and after an import 
     await txn.commit();
   }
   for (let i = 0; i < 5; i++) await appendMany();
-  // The export cannot finish its first page until its output is read.
-  const child = spawn(process.execPath, [PROGRAM, 'export', 'logs/'], { env: primary.environment });
+  // The export cannot finish its first page until its output is read. Without a snapshot, it then sees the new entries.
+  const child = spawn(process.execPath, [PROGRAM, 'export', 'logs/', '--no-snapshot'], { env: primary.environment });
   onTestFinished(() => void child.kill());
   await once(child.stdout, 'readable');
   await appendMany();
