@@ -90,11 +90,11 @@ const INPUTS: Record<string, Input[]> = {
     ['quorate_disk_size_bytes', 100],
   ],
   QuorateNoSpareCapacity: finding('no_spare_capacity'),
+  QuorateDiskFull: [['quorate_disk_low', 0, 1]],
   QuorateQuotaLow: [
     ['quorate_quota_used_bytes{prefix="app/"}', 70, 90],
     ['quorate_quota_limit_bytes{prefix="app/"}', 100],
   ],
-  QuorateDiskFull: [['quorate_disk_low', 0, 1]],
   QuorateReplicaAwaitsSpace: [['quorate_replicas_awaiting_space', 0, 1]],
   QuorateSlowDisk: latency('quorate_log_fsync_duration_seconds'),
   QuorateEventLoopSaturated: [['quorate_event_loop_busy_seconds_total', '0+50', '0+59']],
