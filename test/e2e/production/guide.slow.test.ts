@@ -29,7 +29,7 @@ function guideSteps(): { script: string; expected: string[] }[] {
 const CHECKS = {
   backupToken: 'quorate del shop/greeting --token-file /etc/quorate-backup/backup.token 2>&1 || true',
   laterWrite: `quorate put shop/later 1
-    isBackedUp() { quorate restore /var/backups/quorate --key-file backup.key --prefix $1 --dry-run | grep '1 key'; }
+    isBackedUp() { quorate restore /var/backups/quorate --key-file backup.key --prefix $1 --dry-run | grep '1 key did not differ'; }
     retry isBackedUp shop/later`,
   withoutKey: 'quorate backup verify /var/backups/quorate 2>&1 || true',
   secrets: 'ssh root@$HOST1 "cd /etc/quorate/certs; stat -c \'%n %U %a\' *"',
