@@ -17,12 +17,10 @@ const MAIN_PATHS = [
   'test/e2e/redis/differential.',
   'test/e2e/released-data/released-data.',
   'test/e2e/reshard.',
-  'test/e2e/restore.',
   'test/e2e/smoke.',
   'test/e2e/upgrade/rolling-upgrade.',
   'test/e2e/watch.',
   'test/kv/cli/main.',
-  'test/kv/storage/damaged-tables.',
 ];
 
 /** Tests of sockets and TLS, which rely on details of Node.js. */
