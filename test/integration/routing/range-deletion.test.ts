@@ -61,6 +61,25 @@ it('divides a full page among several commands, between which other writes can p
   expect(cluster.node('n1').router.admitted - admitted).toBeGreaterThan(2);
 });
 
+it('deletes the largest values one at a time, with the shards taking turns', { tags: 'slow' }, async () => {
+  const cluster = await start({ shards: 3 });
+  for (let i = 0; i < 12; i++) await call(cluster, 'n1', `PUT /v1/kv/large/${i}`, 'x'.repeat(1_000_000));
+  const { propose } = Router.prototype;
+  let inFlight = 0;
+  const commands: { others: number; deleted: number }[] = [];
+  vi.spyOn(Router.prototype, 'propose').mockImplementation(async function (this: Router, ...args) {
+    const command = { others: inFlight++, deleted: 0 };
+    commands.push(command);
+    const outcome = await propose.apply(this, args).finally(() => inFlight--);
+    if (outcome.kind !== 'failed' && outcome.result.kind === 'batched') command.deleted = outcome.result.results.length;
+    return outcome;
+  });
+  expect((await call(cluster, 'n1', 'DELETE /v1/kv?prefix=large/')).json()).toEqual({ deleted: 12, more: false });
+  expect(commands.map(({ deleted }) => deleted)).toEqual(Array(12).fill(1));
+  // The first command to each shard goes out before the sizes are known, and may overlap with the first turns.
+  expect(commands.slice(-6).map(({ others }) => others)).toEqual(Array(6).fill(0));
+});
+
 it('returns the first result to a late duplicate, also after a split and a failover', { tags: 'slow' }, async () => {
   const cluster = await start({ shards: 1 });
   expect(await remove(cluster)).toEqual({ deleted: 20, more: false });
@@ -144,7 +163,7 @@ it('deletes large values in short entries, and continues behind the deleted rows
   for (const key of KEYS) await cluster.execute('n1', put(key, 'v'.repeat(1_048_576)));
   const propose = vi.spyOn(Router.prototype, 'propose');
   const { deleted, cursor } = (await call(cluster, 'n1', DELETE)).json();
-  expect(propose.mock.settledResults.map(({ value }) => value.result.results.length)).toEqual([4, 4, 4, 4]);
+  expect(propose.mock.settledResults.map(({ value }) => value.result.results.length)).toEqual(Array(16).fill(1));
   await fill(cluster, ['p/0']);
   expect((await call(cluster, 'n1', `${DELETE}&cursor=${cursor}`)).json()).toEqual({
     deleted: 20 - deleted,

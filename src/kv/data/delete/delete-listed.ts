@@ -6,6 +6,7 @@
  * revision that was listed, which is cheaper than an idempotency key. See "Range deletion" in docs/design/routing.md.
  */
 
+import { Mutex } from '../../../mutex.ts';
 import type { Clock } from '../../../raft/index.ts';
 import { LEVEL_6, shardName } from '../../../shardctrl/index.ts';
 import { ANY_REVISION } from '../../api/data/keys.ts';
@@ -38,6 +39,8 @@ export type Confirm = () => Promise<ApiError | null>;
 const RESERVATION_MS = 500;
 /** The keys that one deletion has in flight, on all shards together. Another client's write may wait for all of them. */
 const KEYS_IN_FLIGHT = { total: 256, minPerShard: 64 };
+/** A command that ends after so few keys has met values near the limit on their size. */
+const FEW_KEYS = 2;
 const NOT_ATTEMPTED: ApiError = { code: 'unavailable', detail: 'not attempted: earlier keys used up the timeout' };
 
 /**
@@ -63,6 +66,8 @@ class Deletion {
   readonly #options: DeleteListedOptions;
   readonly #request: RequestContext;
   readonly #deadline: Deadline;
+  /** Shards with the largest values take turns, because their commands cannot be made smaller. */
+  readonly #turns = new Mutex();
 
   constructor(options: DeleteListedOptions, context: RequestContext) {
     this.#options = options;
@@ -97,9 +102,19 @@ class Deletion {
   /** A command has `size` keys, and ends early at large values. The next is sent only then, so that other writes wait for one at most. */
   async #deleteOnShard(items: readonly KeyRevision[], size: number): Promise<void> {
     const skipped: KeyRevision[] = [];
+    let hasLargeValues = false;
     for (let rest = items; rest.length > 0;) {
       const writes = rest.slice(0, size).map(({ key, revision }) => deleteAtRevision(key, revision));
-      const outcome = await this.#options.propose(rest[0]!.key, { kind: 'delete_keys', writes }, this.#context);
+      const send = async () =>
+        // A command that is cut off by the timeout would make the outcome of the whole request unknown.
+        rest !== items && this.#deadline.isExpired(this.#request.timeoutMs / 2)
+          ? null
+          : this.#options.propose(rest[0]!.key, { kind: 'delete_keys', writes }, this.#context);
+      const outcome = await (hasLargeValues ? this.#turns.run(send) : send());
+      if (outcome === null) {
+        this.#leave(rest, NOT_ATTEMPTED);
+        break;
+      }
       if (outcome.kind === 'failed') return this.#leave([...skipped, ...rest], outcome.error);
       if (outcome.result.kind !== 'batched') throw new Error(`invariant: delete_keys returned ${outcome.result.kind}`);
       const { results } = outcome.result;
@@ -109,11 +124,7 @@ class Deletion {
         else this.#settle(rest[i]!, result);
       }
       rest = rest.slice(results.length);
-      // A command that is cut off by the timeout would make the outcome of the whole request unknown.
-      if (this.#deadline.isExpired(this.#request.timeoutMs / 2)) {
-        this.#leave(rest, NOT_ATTEMPTED);
-        break;
-      }
+      hasLargeValues = results.length <= FEW_KEYS;
     }
     // A single delete waits for a transaction's lock, and follows its slot to another shard.
     if (skipped.length > 0) await this.#deleteEach(skipped);

@@ -16,7 +16,7 @@ import { applyWrites, type Batched, loadWrites, placesOf, smallRecordsOf } from 
 import { defineCommand } from './definition.ts';
 
 /** The command ends once the records that it has read exceed this size, because other writes wait while they load. */
-const MAX_STORED_BYTES = 4 * 1024 * 1024;
+const MAX_STORED_BYTES = 512 * 1024;
 
 type RevisionDelete = DeleteCommand & { readonly condition: { readonly kind: 'revision' } };
 

@@ -58,18 +58,26 @@ export type RowSteps<Result = void> = Generator<readonly Buffer[], Result, void>
 type IsLarge = (row: Buffer) => boolean;
 
 /** Returns the rows from `from` on that are loaded together. */
-export function nextStep(rows: readonly Buffer[], from: number, isLarge?: IsLarge, maxRows = ROWS_PER_LOAD): Buffer[] {
+export function nextStep(
+  rows: readonly Buffer[],
+  from: number,
+  isLarge?: IsLarge,
+  maxRows = ROWS_PER_LOAD,
+  maxLarge = LARGE_ROWS_PER_LOAD,
+): Buffer[] {
   const step = rows.slice(from, from + maxRows);
   let large = 0;
-  const last = isLarge ? step.findIndex((row) => isLarge(row) && ++large === LARGE_ROWS_PER_LOAD) : -1;
+  const last = isLarge ? step.findIndex((row) => isLarge(row) && ++large === maxLarge) : -1;
   return last < 0 ? step : step.slice(0, last + 1);
 }
 
 /** Yields `rows` in order, and stops after the step in which their size exceeds `maxBytes`. */
 export function* stepsUpTo(rows: readonly Buffer[], maxBytes: number, pins: RowPins, isLarge?: IsLarge): RowSteps {
   const endBytes = pins.totals().bytes + maxBytes;
+  // Under a low limit, a whole step of large rows would be several times what the command reads.
+  const maxLarge = Math.min(LARGE_ROWS_PER_LOAD, Math.floor(maxBytes / 2 ** 20) + 1);
   for (let from = 0; from < rows.length && pins.totals().bytes <= endBytes;) {
-    const step = nextStep(rows, from, isLarge);
+    const step = nextStep(rows, from, isLarge, ROWS_PER_LOAD, maxLarge);
     from += step.length;
     yield step;
   }
