@@ -24,7 +24,8 @@ const PART_NAMES = Object.keys(PARTS) as (keyof typeof PARTS)[];
 /** Transactions have their own tables on the page, so that they can be measured and published alone. */
 const CHARTED_PARTS = PART_NAMES.filter((part) => part !== 'transactions');
 const NEED_GO: typeof PART_NAMES = ['light', 'recovery', 'batches', 'redis', 'ycsb', 'transactions'];
-const DEFAULT_SHARDS = 2;
+/** What a new cluster of three nodes gets. */
+const DEFAULT_SHARDS = 1;
 const CHART = '../images/benchmarks.svg';
 const RESULTS = join(CHECKOUT, '.tmp/bench.json');
 
