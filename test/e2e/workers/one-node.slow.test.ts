@@ -77,19 +77,22 @@ it('reports all workers in one scrape, and divides the memory among them', async
 
 it("sends our client's requests to the leader's worker, and redirects no request within a node", async () => {
   const client = cluster.connect();
-  const { shard, leader } = await client.admin.locate('aimed');
-  const { leader_worker: worker } = (await cluster.clusterView()).shards.find(({ id }) => id === shard)!;
-  const operations = async (): Promise<number> =>
-    Number(
-      seriesOf(await scrape(leader!), 'quorate_operations_total')
-        .find((line) => line.includes(`worker="${worker}"`))!
-        .split(' ')[1],
-    );
+  const { shard } = await client.admin.locate('aimed');
+  // The leader can change meanwhile: the cluster balances after an earlier test's transfer.
   await until('twenty direct requests in a row', SETTLE_MS, async () => {
+    const { leader, leader_worker: worker } = (await cluster.clusterView()).shards.find(({ id }) => id === shard)!;
+    if (leader === null) return false;
+    const operations = async (): Promise<number> =>
+      Number(
+        seriesOf(await scrape(leader), 'quorate_operations_total')
+          .find((line) => line.includes(`worker="${worker}"`))
+          ?.split(' ')[1],
+      );
     const before = await operations();
     for (let i = 0; i < 20; i++) await client.put('aimed', 'x');
     return (await operations()) - before === 20;
   });
+  const { leader } = await client.admin.locate('aimed');
   for (let i = 0; i < 3; i++)
     expect((await requestAnew(cluster.node(leader!), '/v1/kv/aimed', { 'X-Quorate-No-Forward': '1' })).status).toBe(
       200,
