@@ -30,8 +30,11 @@ it('a cluster starts, reshards, backs up, restarts and stops on this system', { 
 });
 
 it('a cluster does the same under Wine, and leaves no process', { timeout }, async ({ skip }) => {
-  const isInstalled = existsSync(WINDOWS_NODE) && spawnSync('wineserver', ['--version']).status === 0;
-  skip(!isInstalled, "needs Linux with Wine and Node.js for Windows; run '.ci/install-tools .tmp/ci-tools --wine'");
+  const wineVersion = Number(/\d+/.exec(spawnSync('wine', ['--version'], { encoding: 'utf8' }).stdout ?? '')?.[0]);
+  skip(
+    !(wineVersion >= 10 && existsSync(WINDOWS_NODE)),
+    "needs Wine 10 and Node.js for Windows; run '.ci/install-tools .tmp/ci-tools --wine', and add its bin to PATH",
+  );
   const env = cleanEnvironment({
     WINEPREFIX: temporaryDirectory(),
     WINEPATH: `Z:${join(WINDOWS_NODE, '..').replaceAll('/', '\\')}`,
