@@ -206,7 +206,7 @@ export class ClusterClock {
   ): number {
     const byNode = new Map<NodeId, number[]>(own === null ? [] : [[this.#node, [own]]]);
     for (const sample of samples) byNode.getOrInsert(sample.node, []).push(read(sample));
-    return middle([...byNode.values()].map(middle));
+    return middle([...byNode.values()].map((values) => (values.length === 1 ? values[0]! : middle(values))));
   }
 
   /** How many nodes the samples come from, if this one is always included. */
