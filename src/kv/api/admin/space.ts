@@ -42,7 +42,7 @@ export const spaceRoutes = {
       exact: z.boolean().default(false).describe('Read every key, instead of a sample of a large range'),
     }),
     response: usage,
-    errors: { 409: 'The feature level is too low' },
+    errors: { 409: 'The feature level is too low', 414: 'The prefix is longer than a key' },
   },
   quotas: {
     method: 'GET',
