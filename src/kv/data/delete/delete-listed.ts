@@ -102,15 +102,16 @@ class Deletion {
   /** A command has `size` keys, and ends early at large values. The next is sent only then, so that other writes wait for one at most. */
   async #deleteOnShard(items: readonly KeyRevision[], size: number): Promise<void> {
     const skipped: KeyRevision[] = [];
-    let hasLargeValues = false;
-    for (let rest = items; rest.length > 0;) {
+    let lastCount = size;
+    for (let done = 0; done < items.length;) {
+      const rest = items.slice(done);
       const writes = rest.slice(0, size).map(({ key, revision }) => deleteAtRevision(key, revision));
       const send = async () =>
         // A command that is cut off by the timeout would make the outcome of the whole request unknown.
-        rest !== items && this.#deadline.isExpired(this.#request.timeoutMs / 2)
+        done > 0 && this.#deadline.isExpired(this.#request.timeoutMs / 2)
           ? null
           : this.#options.propose(rest[0]!.key, { kind: 'delete_keys', writes }, this.#context);
-      const outcome = await (hasLargeValues ? this.#turns.run(send) : send());
+      const outcome = await (lastCount <= FEW_KEYS ? this.#turns.run(send) : send());
       if (outcome === null) {
         this.#leave(rest, NOT_ATTEMPTED);
         break;
@@ -123,8 +124,8 @@ class Deletion {
         else if (isRefusal(result)) this.#leave([rest[i]!], refusalError(result, shardName(outcome.shard)));
         else this.#settle(rest[i]!, result);
       }
-      rest = rest.slice(results.length);
-      hasLargeValues = results.length <= FEW_KEYS;
+      done += results.length;
+      lastCount = results.length;
     }
     // A single delete waits for a transaction's lock, and follows its slot to another shard.
     if (skipped.length > 0) await this.#deleteEach(skipped);
