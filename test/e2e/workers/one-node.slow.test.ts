@@ -78,7 +78,7 @@ it('reports all workers in one scrape, and divides the memory among them', async
 it("sends our client's requests to the leader's worker, and redirects no request within a node", async () => {
   const client = cluster.connect();
   const { shard } = await client.admin.locate('aimed');
-  // The leader can change meanwhile: the cluster balances after an earlier test's transfer.
+  // The leader may change, while the cluster balances after an earlier transfer.
   await until('twenty direct requests in a row', SETTLE_MS, async () => {
     const { leader, leader_worker: worker } = (await cluster.clusterView()).shards.find(({ id }) => id === shard)!;
     if (leader === null) return false;

@@ -56,17 +56,22 @@ export function clusterHandlers(
       return ok({ key_bytes: MAX_KEY_BYTES, value_bytes: context.valueBytes, level: maps.level });
     },
 
-    async locate({ key }) {
-      if (maps.map === null) return noMap(context);
+    async locate({ key }, timeoutMs) {
+      const { map } = maps;
+      if (map === null) return noMap(context);
       const slot = slotOfKey(key);
       const shard = maps.ownerOf(slot);
+      const members = maps.membersOf(shard);
+      // A worker without a replica knows the leader only from the requests that it has forwarded, if any.
+      const reported = async () =>
+        (await reporter.report(map, timeoutMs)).shards.find(({ id }) => id === shardName(shard))?.leader ?? null;
       return ok({
         ...encodedKey(key),
         slot,
         shard: shardName(shard),
-        leader: leaders.leaderOf(shard),
-        members: maps.membersOf(shard),
-        epoch: maps.epoch,
+        leader: leaders.localReplica(shard) ? leaders.leaderOf(shard) : await reported(),
+        members,
+        epoch: map.epoch,
       });
     },
   };
