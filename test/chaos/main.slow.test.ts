@@ -63,7 +63,8 @@ describe('quorate chaos', () => {
     // The variable must not turn the run against that address.
     const { code, stdout, stderr } = await chaos(args, { TMPDIR: scratch, QUORATE_ENDPOINTS: 'http://127.0.0.1:1' });
     expect({ code, stderr }, stdout).toEqual({ code: EXIT.ok, stderr: '' });
-    expect(stdout).toContain(`safety checks: all ${WORKLOADS.length + 3} passed`);
+    // Besides the workloads: members, replicas, raft, and the promises of the killed node.
+    expect(stdout).toContain(`safety checks: all ${WORKLOADS.length + 4} passed`);
     expect(stdout).toMatch(/progress: \d+ operations.*\nPASSED: [^\n]*\n$/s);
     expect(leftIn(scratch)).toEqual([]);
     expect(readFileSync(join(out, 'timeline.html'), 'utf8')).toContain('PASSED: no violations');
